@@ -19,8 +19,7 @@ from bench.budgets import LINEAR
 from bench.harness import ETCDPILOT, Report, command_line, in_turns, run, scratch, seconds
 from bench.local_cluster import etcdpilot_command
 from etcdpilot.backups.catalogue import manifest_bytes
-from etcdpilot.backups.keyring import Sealing
-from etcdpilot.backups.signatures import signed
+from etcdpilot.backups.keyring import Sealing, signed
 from etcdpilot.backups.verification import manifest_beside
 from etcdpilot.libs.envelope.signatures import new_signing_key
 from etcdpilot.state.records import SigningKey

@@ -32,7 +32,7 @@ from pathlib import Path
 
 from etcdpilot.model.errors import SpecError
 from etcdpilot.model.etcd.versions import Version
-from etcdpilot.releases.modules import build
+from etcdpilot.releases.automatic import build_from_modules
 from lab.hosts.base import DEBIAN_12
 from lab.hosts.packages import unpack
 from lab.support.paths import cache_folder
@@ -186,7 +186,7 @@ def from_wheel(folder: Path) -> None:
 
 def from_modules(folder: Path, version: str) -> None:
     os.environ.setdefault("GOGC", "400")  # the compiler spends less time on its garbage
-    build(Version.parse(version), folder)
+    build_from_modules(Version.parse(version), folder)
 
 
 def from_conda_forge(packages: str, programs: tuple[str, ...], folder: Path) -> None:

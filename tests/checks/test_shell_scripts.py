@@ -27,8 +27,7 @@ from etcdpilot.model.spec.consumers import Program
 from etcdpilot.model.spec.containers import OWN_ENGINE
 from etcdpilot.observing.installed import containers
 from etcdpilot.rendering import consumer_commands, patroni_commands
-from etcdpilot.rendering.guard import guard_text
-from etcdpilot.rendering.guard_script import GUARD
+from etcdpilot.rendering.guard import GUARD, guard_text
 from etcdpilot.rendering.local_script import local_script
 from etcdpilot.workflows.repair.foreign.embedded import PUBLISH
 from tests.checks.shell_sources import Source, script_runners, sources_in

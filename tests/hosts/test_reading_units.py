@@ -3,8 +3,8 @@
 import random
 
 from etcdpilot.hosts.foreign.this_machine import LocalMachine
-from etcdpilot.observing.installed.etcd_units import unit_environment
 from etcdpilot.observing.installed.installations import units_of
+from etcdpilot.observing.installed.unit_members import unit_environment
 from lab.hosts.installations.foreign_layouts import FORMING, Layout, listening
 from lab.support.extent import examples
 from tests.hosts.tutorial_cluster import Tutorial

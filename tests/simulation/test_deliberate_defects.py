@@ -13,7 +13,7 @@ from etcdpilot.model.reports import survivors
 from etcdpilot.model.selection import Selection
 from etcdpilot.planning.checks import general_checks
 from etcdpilot.planning.commands import revoke
-from etcdpilot.state import paused
+from etcdpilot.state import consumer_restarts
 from etcdpilot.workflows.change import answers
 from lab.generators.simulate.drawing import Action, Sequence
 from lab.generators.simulate.replacements import replace_everywhere
@@ -80,7 +80,7 @@ DEFECTS = {
         "The data of a running member was moved",
     ),
     "a pause is not recorded": Defect(
-        [(paused.note_paused, lambda *_: None), (failover.note_on, nothing)],
+        [(consumer_restarts.note_paused, lambda *_: None), (failover.note_on, nothing)],
         [Action("restart")],
         "still paused",
         Variant(consumers=True),

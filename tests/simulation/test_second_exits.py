@@ -5,8 +5,8 @@ import pytest
 from etcdpilot.model.state.operations import OperationKind
 from etcdpilot.planning.commands.open_operations import second_exit
 from etcdpilot.state.directory import StateFolder
-from etcdpilot.state.places import LAST_COPY_FILE
 from etcdpilot.state.records import IMPORTING
+from etcdpilot.state.store import LAST_COPY_FILE
 from lab.generators.simulate.actions import fault, lose_state
 from lab.generators.simulate.drawing import draw
 from lab.generators.simulate.sequence import HEALTHY, followable, live, settle

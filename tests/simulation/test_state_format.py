@@ -9,7 +9,7 @@ import pyrage
 import pytest
 
 from etcdpilot.libs.envelope.keys import recipient_of
-from etcdpilot.libs.envelope.passphrases import with_passphrase
+from etcdpilot.libs.envelope.streams import with_passphrase
 from etcdpilot.state.directory import StateFolder
 from etcdpilot.state.export import payload_of
 from etcdpilot.state.migrate import FORMAT

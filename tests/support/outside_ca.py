@@ -26,9 +26,8 @@ from etcdpilot.pki.authority import (
     make_authority,
     sign,
 )
-from etcdpilot.pki.certificate_parser import pem, request_facts
+from etcdpilot.pki.certificate_parser import key_usage, pem, request_facts, x509_name
 from etcdpilot.pki.keys import key_pem, make_key, signing_hash
-from etcdpilot.pki.names import key_usage, x509_name
 
 
 def intermediate_below(root: Authority, name: str, now: datetime) -> Authority:

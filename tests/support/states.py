@@ -9,7 +9,7 @@ from pathlib import Path
 
 from etcdpilot.model.errors import Busy
 from etcdpilot.state.directory import LockedState, StateFolder
-from etcdpilot.state.places import RecordPlaces
+from etcdpilot.state.store import RecordPlaces
 
 
 def writing(state: StateFolder | Path, command: str = "apply") -> LockedState:

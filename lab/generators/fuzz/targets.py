@@ -11,7 +11,7 @@ from itertools import permutations
 from random import Random
 
 from etcdpilot.clusterfile.load import load
-from etcdpilot.features.lint.command import as_text
+from etcdpilot.features.lint.command import findings_as_text
 from etcdpilot.files import user_files
 from etcdpilot.hosts.foreign.this_machine import LocalMachine
 from etcdpilot.libs import pem
@@ -71,7 +71,7 @@ def lint(name, data):
     for finding in found:
         for place in (finding.place, *(edit.place for edit in finding.edits)):
             assert 0 <= place.start <= place.end <= len(document.text) + 1, finding
-    as_text(found, [(document, *correct_texts(texts, found, EVERY_LINE))], fix=False)
+    findings_as_text(found, [(document, *correct_texts(texts, found, EVERY_LINE))], fix=False)
 
 
 @cache

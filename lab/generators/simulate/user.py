@@ -6,7 +6,7 @@ from collections import Counter
 from types import SimpleNamespace
 
 from etcdpilot.state.directory import StateFolder
-from etcdpilot.state.places import PLAIN_COPIES
+from etcdpilot.state.store import PLAIN_COPIES
 from lab.generators.simulate import (
     advice,
     company,

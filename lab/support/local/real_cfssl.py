@@ -13,7 +13,7 @@ from pathlib import Path
 
 import pytest
 
-from etcdpilot.features.cfssl.output import Output
+from etcdpilot.features.cfssl.issuance import Output
 
 TOOLS = Path.home() / ".cache" / "etcdpilot-lab" / "tools"
 

@@ -9,14 +9,14 @@ from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING
 
-from etcdpilot.files.pem_files import read_pem
 from etcdpilot.files.permissions import require_trusted
+from etcdpilot.files.user_files import read_pem
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import SpecError
 from etcdpilot.model.plans.plans import Plan
 from etcdpilot.model.spec.certificates import CertificateSpec, KeyKind
 from etcdpilot.model.spec.cluster import ClusterSpec
-from etcdpilot.model.spec.given import KEY_IS_OUTSIDE, Signer
+from etcdpilot.model.spec.issuers import KEY_IS_OUTSIDE, Signer
 from etcdpilot.model.spec.users import ROOT
 from etcdpilot.model.steps.certificate_steps import AdvanceCaRotation
 from etcdpilot.model.steps.member_steps import ProbePeer

@@ -10,7 +10,7 @@ from collections.abc import Sequence
 from etcdpilot.applying.context import StepContext
 from etcdpilot.applying.rollback import read_previous_file
 from etcdpilot.applying.trust import anchors, listeners
-from etcdpilot.files.pem_files import read_pem
+from etcdpilot.files.user_files import read_pem
 from etcdpilot.hosts.concurrency import gather_all
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import ClusterFailed

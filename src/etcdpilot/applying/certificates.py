@@ -16,8 +16,7 @@ from etcdpilot.applying import ca_signer
 from etcdpilot.applying.client_files import follow_trust
 from etcdpilot.applying.own_certificate import replace_operator
 from etcdpilot.applying.serials import record_issued
-from etcdpilot.files.pem_files import clean_pem
-from etcdpilot.files.user_files import UnreadableFile, read_bytes
+from etcdpilot.files.user_files import UnreadableFile, clean_pem, read_bytes
 from etcdpilot.model.errors import SpecError, StalePlanError
 from etcdpilot.model.inputs import PEM_FILE
 from etcdpilot.model.next_step import USE_REPAIR
@@ -34,7 +33,7 @@ from etcdpilot.model.spec.files import (
     ProvidedFile,
     Text,
 )
-from etcdpilot.model.spec.given import KEY_IS_OUTSIDE, GivenFiles
+from etcdpilot.model.spec.issuers import KEY_IS_OUTSIDE, GivenFiles
 from etcdpilot.model.spec.revocations import RevocationList
 from etcdpilot.model.spec.users import ROOT
 from etcdpilot.model.state.serials import OPERATOR_OWNER, KeyOwner

@@ -17,14 +17,14 @@ from etcdpilot.model.errors import HostFailed, StalePlanError
 from etcdpilot.model.spec.pods import CLIENT_PORT, CLUSTER_LABEL, client_service
 from etcdpilot.model.state.old_chart import KEEP_NAMES
 from etcdpilot.model.state.operations import OperationKind
-from etcdpilot.model.steps.member_steps import RemoveMember
-from etcdpilot.model.steps.move_in_steps import (
+from etcdpilot.model.steps.adoption_steps import (
     CopyTokenKey,
     MoveInStep,
     RetireOldPod,
     SwitchService,
     TryAlias,
 )
+from etcdpilot.model.steps.member_steps import RemoveMember
 from etcdpilot.observing.clock import until
 from etcdpilot.observing.pods.old_charts import client_port, read_stateful_set, settings_of
 from etcdpilot.observing.pods.pod_groups import etcd_container

@@ -34,8 +34,14 @@ from etcdpilot.rendering.consumer_commands import (
     reload_command,
     stopped_command,
 )
-from etcdpilot.rendering.consumer_copies import copy_of, is_of_user, new_record
-from etcdpilot.rendering.consumer_files import known_authorities, password_user, trust_file
+from etcdpilot.rendering.consumer_files import (
+    copy_of,
+    is_of_user,
+    known_authorities,
+    new_record,
+    password_user,
+    trust_file,
+)
 from etcdpilot.rendering.consumer_settings import from_template, with_settings
 from etcdpilot.rendering.consumer_trust import combined_text
 from etcdpilot.rendering.consumers import ConsumerAccess

@@ -26,7 +26,17 @@ from etcdpilot.applying.rollback import disable_rollback
 from etcdpilot.model.errors import ClusterFailed, HostFailed, StalePlanError
 from etcdpilot.model.member_refs import plain_name
 from etcdpilot.model.plans.plans import Plan
-from etcdpilot.model.steps.adoption_steps import MoveIntoService, TryServices
+from etcdpilot.model.steps.adoption_steps import (
+    CopyTokenKey,
+    MoveIntoService,
+    RenewOnNodes,
+    RetireOldPod,
+    StartControlPlane,
+    StopControlPlane,
+    SwitchService,
+    TryAlias,
+    TryServices,
+)
 from etcdpilot.model.steps.certificate_steps import (
     AdvanceCaRotation,
     CreateAuthorities,
@@ -54,13 +64,11 @@ from etcdpilot.model.steps.member_steps import (
     MoveLeader,
     ProbePeer,
     PromoteLearner,
+    RejoinStep,
     RemoveMember,
     StartLearner,
     UpdateMember,
 )
-from etcdpilot.model.steps.move_in_steps import CopyTokenKey, RetireOldPod, SwitchService, TryAlias
-from etcdpilot.model.steps.node_steps import RenewOnNodes, StartControlPlane, StopControlPlane
-from etcdpilot.model.steps.rejoin_steps import RejoinStep
 from etcdpilot.model.steps.release_steps import (
     CancelDowngrade,
     CheckOldRelease,

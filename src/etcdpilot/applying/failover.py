@@ -11,7 +11,6 @@ from etcdpilot.model.spec.consumers import RESTART_NEEDED, ConsumerSpec
 from etcdpilot.model.steps.consumer_steps import PauseFailover, ResumeFailover
 from etcdpilot.observing.installed.consumer_files import look_at_consumer
 from etcdpilot.rendering.consumer_commands import stopped_command
-from etcdpilot.rendering.failover_note import is_noted_as_paused, note_file
 from etcdpilot.rendering.patroni_commands import (
     IS_PAUSED,
     LOST_SECONDS,
@@ -19,9 +18,11 @@ from etcdpilot.rendering.patroni_commands import (
     PAUSE,
     REJECTS,
     RESUME,
+    is_noted_as_paused,
+    note_file,
     patronictl,
 )
-from etcdpilot.state.paused import note_paused, note_resumed, paused_programs
+from etcdpilot.state.consumer_restarts import note_paused, note_resumed, paused_programs
 
 
 async def pause(step: PauseFailover, context: StepContext) -> None:

@@ -16,7 +16,7 @@ from etcdpilot.model.etcd.answers import AlarmType
 from etcdpilot.model.etcd.comparison import Effort, HashOfPresentKeys, differences
 from etcdpilot.model.knowledge import Known, Unknown, known_values
 from etcdpilot.model.reports.evidence import MemberEvidence
-from etcdpilot.model.reports.health import Health, Proof, ProofOf
+from etcdpilot.model.reports.health_answers import Health, Proof, ProofOf
 from etcdpilot.model.state.member_state import DoesNotRead, majority
 from etcdpilot.model.state.observation import EtcdObservation
 from etcdpilot.observing.members.digests import AnsweringMember, digests_of

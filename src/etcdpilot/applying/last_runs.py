@@ -14,7 +14,7 @@ from etcdpilot.model.errors import HostFailed
 from etcdpilot.model.etcd.versions import Version
 from etcdpilot.model.knowledge import Known
 from etcdpilot.model.spec.files import FileToWrite
-from etcdpilot.model.state.last_run import LastRun
+from etcdpilot.model.state.recorded_state import LastRun
 from etcdpilot.rendering.certificate_files import files_owner
 from etcdpilot.rendering.marker import read_marker, with_last_run
 from etcdpilot.rendering.process_options import running_options

@@ -34,7 +34,7 @@ from etcdpilot.model.steps.member_steps import (
 )
 from etcdpilot.observing.clock import until
 from etcdpilot.observing.members.member_status import ask, ask_only
-from etcdpilot.state.serials import note_leaving
+from etcdpilot.state.clients import note_leaving
 
 if TYPE_CHECKING:
     from etcdpilot.applying.context import StepContext

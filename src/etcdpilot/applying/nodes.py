@@ -16,7 +16,7 @@ from etcdpilot.model.sentences import listed
 from etcdpilot.model.spec import kubeadm
 from etcdpilot.model.spec.files import FileToWrite
 from etcdpilot.model.state.locks import printable
-from etcdpilot.model.steps.node_steps import (
+from etcdpilot.model.steps.adoption_steps import (
     NodeStep,
     RenewOnNodes,
     StartControlPlane,

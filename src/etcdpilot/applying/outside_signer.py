@@ -19,10 +19,9 @@ from etcdpilot.files.permissions import require_trusted
 from etcdpilot.model.errors import SpecError
 from etcdpilot.model.inputs import PEM_FILE
 from etcdpilot.model.spec.certificates import CertificateSpec
-from etcdpilot.model.spec.given import SigningCommand
-from etcdpilot.pki.authority import Issued, make_request
+from etcdpilot.model.spec.issuers import SigningCommand
+from etcdpilot.pki.authority import Issued, accepted, make_request
 from etcdpilot.pki.certificate_parser import read_certificate
-from etcdpilot.pki.signed_outside import accepted
 
 LAST_WORDS = 600  # characters of its standard error that a message shows
 AGAIN = "then run the same command again."

@@ -18,14 +18,24 @@ from etcdpilot.hosts.consumer_host import open_consumer
 from etcdpilot.model.errors import EtcdpilotError, HostFailed
 from etcdpilot.model.plans import patroni_order
 from etcdpilot.model.spec.consumers import ConsumerSpec
-from etcdpilot.model.state.consumer_restarts import HeldPatroni
-from etcdpilot.model.state.patroni import PatroniCluster, PatroniKeys, PatroniNode, UnreadHost
+from etcdpilot.model.state.consumer_restarts import (
+    HeldPatroni,
+    PatroniCluster,
+    PatroniKeys,
+    PatroniNode,
+    UnreadHost,
+)
 from etcdpilot.model.state.restore_record import Restore
 from etcdpilot.model.steps.consumer_steps import HoldPatroni, RestartPatroni, UpdateConsumer
 from etcdpilot.observing.installed.patroni_nodes import clusters_of, look_at_node, look_at_patroni
 from etcdpilot.rendering.patroni_commands import start_command, stop_command, stop_postgres_command
-from etcdpilot.state.consumer_restarts import note_held, note_outcome, note_prefixes, note_released
-from etcdpilot.state.paused import note_resumed
+from etcdpilot.state.consumer_restarts import (
+    note_held,
+    note_outcome,
+    note_prefixes,
+    note_released,
+    note_resumed,
+)
 from etcdpilot.state.records import CONSUMER_RESTARTS
 from etcdpilot.state.restores import last_restore, under_way
 

@@ -40,14 +40,14 @@ from etcdpilot.libs.snapshot.values import KeysHash
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import PLAN_AGAIN, ClusterFailed, HostFailed, Refused, StalePlanError
 from etcdpilot.model.etcd.answers import AlarmType
-from etcdpilot.model.etcd.commits import may_delay_commits
 from etcdpilot.model.etcd.comparison import is_quick_to_hash
-from etcdpilot.model.etcd.deadlines import seconds_for
+from etcdpilot.model.etcd.database_files import may_delay_commits
+from etcdpilot.model.etcd.space import seconds_for
 from etcdpilot.model.knowledge import Unknown
-from etcdpilot.model.reports.health import Health
+from etcdpilot.model.reports.health_answers import Health
 from etcdpilot.model.state.observation import EtcdObservation
+from etcdpilot.model.state.rebuild_record import WrittenCluster
 from etcdpilot.model.state.restore_record import ReplacedCluster, Restore
-from etcdpilot.model.state.written_cluster import WrittenCluster
 from etcdpilot.model.steps.restore_steps import (
     RESCUED,
     CancelRestore,

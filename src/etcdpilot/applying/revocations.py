@@ -7,9 +7,9 @@ from typing import TYPE_CHECKING
 from etcdpilot.applying.users import process_mark
 from etcdpilot.hosts.concurrency import gather_all
 from etcdpilot.model.spec.files import FileToWrite
-from etcdpilot.model.state.open_watches import OpenWatches
+from etcdpilot.model.state.recorded_state import OpenWatches
 from etcdpilot.pki.revocation_lists import list_der
-from etcdpilot.rendering.revocation_list import list_file
+from etcdpilot.rendering.certificate_files import list_file
 from etcdpilot.state.records import OPEN_WATCHES
 from etcdpilot.state.watches import recorded_watches
 

@@ -27,8 +27,8 @@ from etcdpilot.model.state.membership import MemberState
 from etcdpilot.model.state.rollout import CORRECT_OR_RETRY, ChangedMember, PreviousFile
 from etcdpilot.model.steps.steps import WriteFiles
 from etcdpilot.observing.members.member_status import ask_only
+from etcdpilot.rendering.certificate_files import list_path
 from etcdpilot.rendering.guard import guard_path
-from etcdpilot.rendering.revocation_list import list_path
 
 
 async def keep_files(

@@ -14,7 +14,7 @@ from etcdpilot.etcd.cluster_connection import time_to_connect
 from etcdpilot.etcd.endpoints import Endpoint
 from etcdpilot.hosts.concurrency import gather_all
 from etcdpilot.model.errors import PLAN_AGAIN, ClusterFailed, StalePlanError
-from etcdpilot.model.etcd.commits import COMMIT_SECONDS
+from etcdpilot.model.etcd.database_files import COMMIT_SECONDS
 from etcdpilot.model.sentences import listed
 from etcdpilot.model.state.observation import EtcdObservation, HostObservation
 from etcdpilot.model.steps.adoption_steps import MoveIntoService

@@ -17,8 +17,7 @@ from etcdpilot.libs.identifiers import as_hex
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import ClusterFailed
 from etcdpilot.model.etcd.answers import AlarmType, MemberStatus
-from etcdpilot.model.etcd.deadlines import seconds_for
-from etcdpilot.model.etcd.space import FULL, NEARLY_FULL
+from etcdpilot.model.etcd.space import FULL, NEARLY_FULL, seconds_for
 from etcdpilot.model.knowledge import Known, Unknown
 from etcdpilot.model.next_step import USE_REPAIR
 from etcdpilot.model.reports.room import room_remedy, usage_text

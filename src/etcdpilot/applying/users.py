@@ -22,7 +22,7 @@ from etcdpilot.model.sentences import listed, quoted
 from etcdpilot.model.spec.consumers import ConsumerSpec, Program
 from etcdpilot.model.spec.users import ROOT, Login, UserSpec, operator_user
 from etcdpilot.model.state.membership import MemberState
-from etcdpilot.model.state.open_watches import OpenWatches
+from etcdpilot.model.state.recorded_state import OpenWatches
 from etcdpilot.model.steps.step_facts import Trait, hosts_with_trait
 from etcdpilot.model.steps.user_steps import (
     DisableAuthentication,

@@ -15,7 +15,7 @@ from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import HostFailed, StalePlanError
 from etcdpilot.model.etcd.answers import MemberAdded, MemberEntry
 from etcdpilot.model.state.membership import MemberState, Quorum
-from etcdpilot.model.steps.rejoin_steps import (
+from etcdpilot.model.steps.member_steps import (
     AddEmptyMember,
     AwaitVote,
     EmptyVolume,

@@ -15,7 +15,7 @@ from etcdpilot.libs.countdown import waiting_up_to
 from etcdpilot.libs.identifiers import as_hex
 from etcdpilot.model.advice import Advice, Command, Remedy
 from etcdpilot.model.errors import ClusterFailed, HostFailed
-from etcdpilot.model.etcd.deadlines import seconds_for
+from etcdpilot.model.etcd.space import seconds_for
 from etcdpilot.model.knowledge import Known, Unknown
 from etcdpilot.model.next_step import USE_REPAIR
 from etcdpilot.model.reports.member_blocks import MemberBlock, alike_blocks, block_lines

@@ -41,8 +41,8 @@ from etcdpilot.backups.interface import (
     files_in,
     read_all,
 )
+from etcdpilot.backups.keyring import authenticity_of
 from etcdpilot.backups.lineage import Attribution, Lineage, timeline_of
-from etcdpilot.backups.signatures import authenticity_of
 from etcdpilot.backups.staged_backup import draft_in
 from etcdpilot.files.atomic_writes import writing
 from etcdpilot.libs.snapshot.origins import StateLabel

@@ -51,7 +51,7 @@ from etcdpilot.backups.store_failures import (
     StoreTrouble,
     judge,
 )
-from etcdpilot.files.pem_files import read_pem
+from etcdpilot.files.user_files import read_pem
 from etcdpilot.model.errors import EtcdpilotError, MissingExtra, SpecError
 from etcdpilot.state.store_patience import BusyWait
 

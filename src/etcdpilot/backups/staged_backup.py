@@ -16,8 +16,7 @@ from pathlib import Path
 
 from msgspec import Struct
 
-from etcdpilot.backups.keyring import Sealing
-from etcdpilot.backups.signatures import signed
+from etcdpilot.backups.keyring import Sealing, signed
 from etcdpilot.files.scratch import is_in_tmpdir, scratch_folder, unnamed_file
 from etcdpilot.files.write_behind import FlushedFile
 from etcdpilot.libs.snapshot.arrival import Arrival

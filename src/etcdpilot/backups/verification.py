@@ -29,7 +29,7 @@ from etcdpilot.backups.interface import (
     StorePair,
     require_name,
 )
-from etcdpilot.backups.keyring import Keyring
+from etcdpilot.backups.keyring import Keyring, authenticity_of
 from etcdpilot.backups.lineage import timeline_of
 from etcdpilot.backups.member_comparison import compared_with
 from etcdpilot.backups.plain_snapshot import (
@@ -40,7 +40,6 @@ from etcdpilot.backups.plain_snapshot import (
     no_key,
     readable,
 )
-from etcdpilot.backups.signatures import authenticity_of
 from etcdpilot.backups.source import ANSWER_SECONDS, choose_source
 from etcdpilot.etcd.cluster_connection import ClusterConnection
 from etcdpilot.files.user_files import UnreadableFile, digest_of, parse_json, read_text

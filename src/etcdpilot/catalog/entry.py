@@ -12,7 +12,7 @@ to keep, and `$` the end. In advice, `etcdpilot …` in backticks is a `Command`
 `does` names the `Act`s that `todo` asks a person to do by hand, such as "stop set_aside".
 
 A harmless entry says in `harmless_if` when it is harmless, and in `todo` what to do otherwise.
-An entry without phrases is reached through `becomes`, or from `line_context.py`.
+An entry without phrases is reached through `becomes`, or from `log_summary.py`.
 """
 
 from __future__ import annotations

@@ -9,7 +9,7 @@ from typing import NamedTuple
 
 from etcdpilot.catalog.entry import CatalogEntry, MessageKind, entries
 from etcdpilot.catalog.lookup import Match
-from etcdpilot.libs.log_times import LogTime
+from etcdpilot.libs.log_formats import LogTime
 
 SOURCES = 100
 NEAR = 300  # seconds between a cause and its consequence

@@ -117,7 +117,7 @@ def print_parameters(chosen: Cluster, consumer: str) -> None:
 
 
 def print_helm_values(call: Invocation, consumer: str | None) -> None:
-    from etcdpilot.workflows.clients.helm_values import program_with_chart, values_for
+    from etcdpilot.workflows.clients.client_settings import program_with_chart, values_for
 
     program = program_with_chart(consumer)
     lines, needed = values_for(call.select_cluster(), program)

@@ -46,8 +46,7 @@ def explain(call: Invocation, code: str | None) -> None:
 
 def explain_messages(call: Invocation, text: str) -> None:
     from etcdpilot.catalog.log_summary import LogSummary
-    from etcdpilot.console.findings.explanations import find_code
-    from etcdpilot.console.findings.log_explanations import show_summary
+    from etcdpilot.console.findings.explanations import find_code, show_summary
     from etcdpilot.files.log_files import read_log
 
     if os.path.lexists(text) or PATH.fullmatch(text):

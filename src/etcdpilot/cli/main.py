@@ -16,9 +16,9 @@ from click.exceptions import Abort, ClickException, Exit, NoSuchOption
 
 from etcdpilot import __version__
 from etcdpilot.console import conventions
+from etcdpilot.console.conventions import require_no_secrets
 from etcdpilot.console.groups import SuggestingGroup
 from etcdpilot.console.interrupts import CTRL_C
-from etcdpilot.console.secret_arguments import require_no_secrets
 from etcdpilot.etcd.transport.probe_deadlines import probe_scale
 from etcdpilot.files.permissions import leave_shared_cache
 from etcdpilot.model.errors import EtcdpilotError

@@ -15,10 +15,10 @@ from etcdpilot.console.advice import repeat_only_options, say, selection
 from etcdpilot.console.groups import (
     OPENED_COPY,
     SPARES_KUBERNETES,
+    ShortName,
     flag,
     run_in_place,
 )
-from etcdpilot.console.habits import ShortName
 from etcdpilot.console.recovery.backup_stores import decrypt_with, without_signature
 from etcdpilot.console.recovery.restores import DETAILS, LOST, WITHOUT_AUTH
 from etcdpilot.console.selecting import invocation
@@ -172,8 +172,7 @@ def compare_with_others(
     The command that goes back then finds the chosen one fetched.
     """
     from etcdpilot.console.recovery.backup_stores import Finder
-    from etcdpilot.console.recovery.compared_copies import compared_copy
-    from etcdpilot.console.recovery.undo_choice import rivals_of
+    from etcdpilot.console.recovery.undo_choice import compared_copy, rivals_of
     from etcdpilot.files.scratch import scratch_folder
 
     others = rivals_of(copy, event)

@@ -1,20 +1,26 @@
 """Describes a cluster that something else has built as a cluster file."""
 
+import re
 from collections import Counter
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from pathlib import PurePosixPath
 from typing import Any
 
 import yaml
+from msgspec import Struct
 
-from etcdpilot.clusterfile.adopted_units import OF_ONE_HOST
-from etcdpilot.clusterfile.managed_options import OWNED_OPTIONS
+from etcdpilot.clusterfile.fields import SETTING_VALUE
+from etcdpilot.clusterfile.kubeadm import TLS_DIRECTORY
+from etcdpilot.clusterfile.options import OWNED_OPTIONS, RUNTIME_VARIABLE
 from etcdpilot.clusterfile.write import SCHEMA_LINE
+from etcdpilot.libs.systemd_files import split_words, unit_settings
 from etcdpilot.model.addresses import MemberUrl, bracketed
+from etcdpilot.model.advice import Command, Remedy, mention
 from etcdpilot.model.errors import Refused
 from etcdpilot.model.etcd.etcd_options import available
 from etcdpilot.model.etcd.versions import Version
 from etcdpilot.model.sentences import quoted
+from etcdpilot.model.spec import kubeadm
 from etcdpilot.model.spec.backups import DAILY, WORDS, OnMembers
 from etcdpilot.model.spec.logins import HostArgument
 from etcdpilot.model.state.found import AdoptedCluster, SnapshotTimer
@@ -30,6 +36,29 @@ FILE_OPTIONS = {
     "client_ca": "trusted-ca-file",
     "peer_ca": "peer-trusted-ca-file",
 }
+
+KEPT = re.compile(
+    r"(Limit|OOM|ManagedOOM|CPU|IO|BlockIO|Startup|Tasks|NUMA|Allowed|Syslog|LogRate|IPA)\w+"
+    r"|Memory(?!Deny)\w+|Nice|Slice|TimerSlackNSec|TimeoutStopSec|SupplementaryGroups"
+    r"|RequiresMountsFor|OnFailure|Environment"
+)
+# systemd adds up the lines of these. For the others, the last line counts.
+LISTS = re.compile(r"CPUAffinity|IPAddress\w+|SupplementaryGroups|RequiresMountsFor|OnFailure")
+PER_DEVICE = re.compile(r"(Block)?IO(Device|Read|Write)\w+")
+# These name something that the host of a new member may not have.
+OF_ONE_HOST = re.compile(rf"{LISTS.pattern}|{PER_DEVICE.pattern}|(Startup)?Allowed\w+|NUMA\w+")
+# etcdpilot's unit has its own way to start, restart and confine etcd.
+REPLACED = re.compile(
+    r"Description|Documentation|Type|NotifyAccess|User|ExecStart|EnvironmentFile|UnsetEnvironment"
+    r"|WorkingDirectory|PermissionsStartOnly|Restart(Sec)?|Timeout(Start)?Sec|StartLimit\w+"
+    r"|(Protect|Restrict|SystemCall)\w+|Private(Tmp|Devices)|NoNewPrivileges|ReadWritePaths"
+    r"|CapabilityBoundingSet|LockPersonality|MemoryDenyWriteExecute|RemoveIPC|KeyringMode|UMask"
+)
+USUAL_TARGET = re.compile(r"(network(-online)?|time-sync|local-fs|remote-fs|syslog)\.target")
+OWN_GUARD = re.compile(r"/bin/sh \S+/guard\.sh .*")
+AS_OURS = {("LimitNOFILE", "65536"), ("StandardOutput", "journal"), ("StandardError", "journal")}
+
+USUAL_DATA = "/var/lib/etcd"
 
 
 def adopted_file(cluster: AdoptedCluster) -> str:
@@ -296,3 +325,112 @@ def require_manageable(member: InstalledMember) -> None:
         return
     what = f"{quoted(member.name)} on {member.login.host} cannot be managed by etcdpilot."
     raise Refused(what, why=why, remedy=remedy, code="REF-035")
+
+
+class SortedSettings(Struct, frozen=True):
+    kept: Mapping[str, str]
+    dropped: tuple[str, ...]  # only names, because values may be secret
+
+
+def sort_settings(texts: Iterable[str], variables: Mapping[str, str]) -> SortedSettings:
+    """Sort the settings of a unit and its drop-ins, which give etcd these `variables`."""
+    lines = lines_by_setting(texts)
+    assignments = {name: f"{name}={value}" for name, value in variables.items()}
+    runtime = [each for each in assignments.values() if RUNTIME_VARIABLE.fullmatch(each)]
+    lines["Environment"] = [" ".join(runtime)] if runtime else []
+    group = lines.pop("Group", [])[-1:]
+    if group != lines.get("User", ["root"])[-1:]:  # it may be what lets etcd read its key
+        lines.setdefault("SupplementaryGroups", []).extend(group)
+
+    kept, dropped = {}, []
+    for name, values in lines.items():
+        if not values or is_replaced(name, values):
+            continue
+        value = " ".join(values) if LISTS.fullmatch(name) else values[-1]
+        needs_more_lines = PER_DEVICE.fullmatch(name) and len(values) > 1
+        if KEPT.fullmatch(name) and SETTING_VALUE.fullmatch(value) and not needs_more_lines:
+            kept[name] = value
+        else:
+            dropped.append(name)
+    for name, assignment in assignments.items():
+        if assignment not in runtime and not name.startswith("ETCD"):
+            dropped.append(f"the variable {name}")
+    return SortedSettings(kept, tuple(dropped))
+
+
+def lines_by_setting(texts: Iterable[str]) -> dict[str, list[str]]:
+    """Return the values of each setting since its last empty one."""
+    lines: dict[str, list[str]] = {}
+    for text in texts:
+        for section, line in unit_settings(text):
+            if section in ("Unit", "Service"):
+                value = " ".join(word.text for word in split_words(line["value"]))
+                lines[line["name"]] = [*lines.get(line["name"], ()), value] if value else []
+    return lines
+
+
+def is_replaced(name: str, values: list[str]) -> bool:
+    if name in ("After", "Wants", "Requires"):
+        return all(map(USUAL_TARGET.fullmatch, " ".join(values).split()))
+    if name == "ExecStartPre":
+        return all(map(OWN_GUARD.fullmatch, values))
+    return bool(REPLACED.fullmatch(name)) or (name, values[-1]) in AS_OURS
+
+
+# Describes the static pods of kubeadm as a cluster file. Their options stay in their manifests.
+
+
+def pods_file(cluster: AdoptedCluster) -> str:
+    """Refused unless all members are pods as kubeadm writes them."""
+    directory = kubeadm.directory_of(cluster.members[0].options.get("cert-file", ""))
+    for member in cluster.members:
+        require_kubeadm(member, directory, cluster)
+    members, certificates = cluster.members, f"{directory}/etcd"
+    shared, own = split([{} if x.data == USUAL_DATA else {"paths.data": x.data} for x in members])
+    source = {"source": {"directory": cluster.etcd_dir}} if cluster.etcd_dir else {}
+    document: dict[str, Any] = {
+        "name": cluster.name,
+        "etcd": {"version": cluster.version, **source},
+        "hosts": {"kind": "kubeadm", **shared_login(cluster), **nested(shared)},
+        **({} if certificates == TLS_DIRECTORY else {"tls": {"directory": certificates}}),
+        "members": [
+            {**login_of(member.name, member.login), **advertised(member), **nested(place)}
+            for member, place in zip(members, own, strict=True)
+        ],
+        "adopted": {"cluster-id": cluster.cluster_id},
+    }
+    body = yaml.safe_dump(document, sort_keys=False, default_flow_style=None, width=100)
+    note = "kubeadm decides on members and the release, and etcdpilot follows it."
+    return f"{SCHEMA_LINE}\n# Written by {mention('adopt')}. {note}\n{body}"
+
+
+def advertised(member: InstalledMember) -> dict[str, Any]:
+    """kubeadm lists the loopback address first among those on which it listens."""
+    urls = urls_of(member, encrypted=True)
+    return {key: value for key, value in urls.items() if not key.startswith("listen-")}
+
+
+def require_kubeadm(member: InstalledMember, directory: str, cluster: AdoptedCluster) -> None:
+    files = {
+        "cert-file": kubeadm.SERVER,
+        "peer-cert-file": kubeadm.PEER,
+        "trusted-ca-file": kubeadm.AUTHORITY,
+    }
+    if not member.is_static_pod:
+        why = "It is a service, and other members are static pods."
+    elif any(member.options.get(name) != f"{directory}/{file}" for name, file in files.items()):
+        why = "Its certificates do not have the names that kubeadm gives them."
+    elif member.wal:
+        why = f"Its WAL is in a directory of its own, {member.wal}."
+    else:
+        return
+    hosts = (each.login.host for each in cluster.members)
+    raise Refused(
+        f"{quoted(member.name)} on {member.login.host} is not a static pod as kubeadm writes it.",
+        why=why,
+        remedy=Remedy(
+            "Move the cluster to other hosts, while it is in use:",
+            Command("migrate --to HOST").option("--from", *hosts),
+        ),
+        code="REF-035",
+    )

@@ -12,8 +12,8 @@ from etcdpilot.clusterfile.certificate_checks import check_certificates
 from etcdpilot.clusterfile.consumers import check_consumers
 from etcdpilot.clusterfile.draft import ClusterDraft
 from etcdpilot.clusterfile.kubeadm import check_kubeadm
-from etcdpilot.clusterfile.managed_options import why_setting_is_owned
 from etcdpilot.clusterfile.member_checks import check_member, check_members_differ
+from etcdpilot.clusterfile.options import why_setting_is_owned
 from etcdpilot.clusterfile.pod_members import check_pods
 from etcdpilot.clusterfile.report import Path, Report
 from etcdpilot.clusterfile.upkeep import check_upkeep

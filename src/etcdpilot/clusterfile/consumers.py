@@ -27,8 +27,15 @@ from etcdpilot.clusterfile.sections import (
     fill_ssh,
     optional,
 )
-from etcdpilot.model.spec.client_secrets import WORKLOAD_KINDS, ClientSecret, usual_secret_name
-from etcdpilot.model.spec.consumers import DEFAULTS, ConsumerSpec, Program, ProgramDefaults
+from etcdpilot.model.spec.consumers import (
+    DEFAULTS,
+    WORKLOAD_KINDS,
+    ClientSecret,
+    ConsumerSpec,
+    Program,
+    ProgramDefaults,
+    usual_secret_name,
+)
 from etcdpilot.model.spec.pods import PodsSpec
 
 PATRONI = Program.PATRONI.value

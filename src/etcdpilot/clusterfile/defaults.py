@@ -44,7 +44,7 @@ from etcdpilot.model.spec.cluster import (
     TlsSpec,
     Wheel,
 )
-from etcdpilot.model.spec.given import GivenFiles, requested_files
+from etcdpilot.model.spec.issuers import GivenFiles, requested_files
 from etcdpilot.model.spec.shared_state import SharedStateSpec
 from etcdpilot.model.state.retention import with_member_retention
 

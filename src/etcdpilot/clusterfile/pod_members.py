@@ -11,8 +11,7 @@ from etcdpilot.clusterfile.pods import DNS_LABEL, PodsSection, pods_spec
 from etcdpilot.clusterfile.report import Path, Report
 from etcdpilot.model.etcd.etcd_options import translated
 from etcdpilot.model.spec.cluster import MemberSpec
-from etcdpilot.model.spec.given import SECRET_COPIES, secret_files
-from etcdpilot.model.spec.issuers import given_issuer
+from etcdpilot.model.spec.issuers import SECRET_COPIES, given_issuer, secret_files
 from etcdpilot.model.spec.pods import (
     CLIENT_PORT,
     LONGEST_NAME,

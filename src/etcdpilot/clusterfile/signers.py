@@ -7,7 +7,7 @@ from pydantic import AfterValidator, BeforeValidator, Field
 
 from etcdpilot.clusterfile import fields
 from etcdpilot.clusterfile.sections import Duration, LocalPath, Section, absolute_path, optional
-from etcdpilot.model.spec.given import Signer, SigningCommand
+from etcdpilot.model.spec.issuers import Signer, SigningCommand
 
 SECONDS = 30.0
 PLACEHOLDERS = re.compile(r"\{(seconds|days|purpose)\}")

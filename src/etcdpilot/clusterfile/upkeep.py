@@ -15,8 +15,7 @@ from etcdpilot.clusterfile.sections import (
     optional,
 )
 from etcdpilot.model.spec.cluster import HostKind
-from etcdpilot.model.spec.notices import NotifySpec
-from etcdpilot.model.spec.upkeep_policy import Action, TimeWindow, UpkeepPolicy
+from etcdpilot.model.spec.upkeep_policy import Action, NotifySpec, TimeWindow, UpkeepPolicy
 
 ActionWord = Literal["certificates", "defragment", "nospace", "learners", "replace"]
 

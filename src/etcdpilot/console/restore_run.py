@@ -40,7 +40,7 @@ from etcdpilot.model.errors import ClusterFailed, Refused, SpecError
 from etcdpilot.model.moments import LATEST, PastMoment
 from etcdpilot.model.plans.plans import Plan
 from etcdpilot.model.state.restore_record import Restore
-from etcdpilot.model.steps.node_steps import StopControlPlane
+from etcdpilot.model.steps.adoption_steps import StopControlPlane
 from etcdpilot.model.steps.restore_steps import (
     PrepareData,
 )

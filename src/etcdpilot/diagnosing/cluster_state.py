@@ -23,7 +23,7 @@ from etcdpilot.model.code_names import (
     WOULD_START_OWN_CLUSTER,
 )
 from etcdpilot.model.etcd.answers import MemberStatus
-from etcdpilot.model.etcd.learners import without_learners
+from etcdpilot.model.etcd.capabilities import without_learners
 from etcdpilot.model.facts import BLOCKED, DRIFT, UNDECIDED, Ailment, AilmentKind, FindingFacts, Fix
 from etcdpilot.model.findings import Finding
 from etcdpilot.model.knowledge import Known, known_values

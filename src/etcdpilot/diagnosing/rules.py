@@ -49,7 +49,7 @@ from etcdpilot.diagnosing.members import (
     versions,
 )
 from etcdpilot.diagnosing.members.log_events import with_log_events
-from etcdpilot.diagnosing.pods import drift
+from etcdpilot.diagnosing.pods import pod_rules
 from etcdpilot.diagnosing.pods.pod_rules import with_pod_findings
 from etcdpilot.diagnosing.summary.gaps import gaps
 from etcdpilot.model.code_names import (
@@ -100,7 +100,7 @@ def all_rules() -> list[Rule]:
         *returned.RULES,
         clients.too_many_connections,
         *identity.RULES,
-        drift.edited_objects,
+        pod_rules.edited_objects,
         *desired.RULES,
         *backups.RULES,
         *desired.OF_MACHINES,
@@ -170,7 +170,7 @@ def with_causes_on_hosts(findings: list[Finding], evidence: ClusterEvidence) -> 
 
         findings = with_mistakes(findings, evidence)
     if evidence.memory_kills:
-        from etcdpilot.diagnosing.managers.memory_kills import with_memory_kills
+        from etcdpilot.diagnosing.managers.container_faults import with_memory_kills
 
         findings = with_memory_kills(findings, evidence)
     hosts = evidence.reached_hosts.values()
@@ -197,7 +197,7 @@ def with_faults_of_working_members(
 
         findings = [*blocked_by_members(evidence), *findings]
     if any(member.fails_its_check for member in evidence.installed):
-        from etcdpilot.diagnosing.managers.health_checks import failing_checks
+        from etcdpilot.diagnosing.managers.container_faults import failing_checks
 
         findings = [*findings, *failing_checks(evidence)]
     if any(member.seen.next_start or member.obstacle for member in evidence.installed):
@@ -271,7 +271,7 @@ def with_stops_and_access(findings: list[Finding], evidence: ClusterEvidence) ->
         findings = membership.with_stops(findings, evidence)
         findings = with_faults_of_working_members(findings, evidence)
     if evidence.tunnels:
-        from etcdpilot.diagnosing.client_side.routes import with_missing_routes
+        from etcdpilot.diagnosing.client_side.client_access import with_missing_routes
 
         findings = with_missing_routes(findings, evidence)
     return findings

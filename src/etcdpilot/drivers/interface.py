@@ -20,8 +20,8 @@ from etcdpilot.model.advice import Command
 from etcdpilot.model.knowledge import Absent, Known, Unknown
 from etcdpilot.model.reports.starts import MemberLocation
 from etcdpilot.model.spec.files import FileSpec, FileToWrite
-from etcdpilot.model.state.last_run import LastRun
 from etcdpilot.model.state.observation import HostObservation
+from etcdpilot.model.state.recorded_state import LastRun
 
 if TYPE_CHECKING:
     from etcdpilot.hosts.scripts.failed_start_scripts import RunScript

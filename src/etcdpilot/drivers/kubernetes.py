@@ -45,8 +45,8 @@ from etcdpilot.model.spec.pods import (
 from etcdpilot.model.staged_data import NewMemberData
 from etcdpilot.model.state.drift import Drift
 from etcdpilot.model.state.installed import LogSource
-from etcdpilot.model.state.last_run import LastRun
 from etcdpilot.model.state.observation import HostObservation
+from etcdpilot.model.state.recorded_state import LastRun
 from etcdpilot.model.state.restore_record import DEFAULT_QUOTA
 from etcdpilot.rendering import pods
 from etcdpilot.rendering.options import InitialCluster, member_options

@@ -23,8 +23,8 @@ from etcdpilot.model.knowledge import Absent, Known, Unknown
 from etcdpilot.model.reports.starts import MemberLocation
 from etcdpilot.model.spec.files import FileSpec
 from etcdpilot.model.state.installed import LogSource
-from etcdpilot.model.state.last_run import LastRun
 from etcdpilot.model.state.observation import HostObservation
+from etcdpilot.model.state.recorded_state import LastRun
 from etcdpilot.releases.local_binaries import version_of
 from etcdpilot.rendering.local_script import programs_in, script_path
 

@@ -6,7 +6,7 @@ from etcdpilot.hosts.data_directory.member_data import MemberData
 
 
 class RejoinVolume(Protocol):
-    """Is one member to the steps of `model/steps/rejoin_steps.py`."""
+    """Is one member to the steps of `model/steps/member_steps.py`."""
 
     data: MemberData
 

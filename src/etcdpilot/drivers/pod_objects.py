@@ -13,8 +13,7 @@ from etcdpilot.drivers.pod_claims import Claim, Claims
 from etcdpilot.hosts.secret_host import contents_of
 from etcdpilot.kube.client import KubeApi
 from etcdpilot.kube.interface import CONFIG_MAP, POD, SECRET, STATEFUL_SET, KubeObject
-from etcdpilot.kube.objects import annotations_of, part
-from etcdpilot.kube.volumes import is_seen_terminating
+from etcdpilot.kube.objects import annotations_of, is_seen_terminating, part
 from etcdpilot.model.errors import HostFailed
 from etcdpilot.model.member_refs import plain_name
 from etcdpilot.model.spec import pods

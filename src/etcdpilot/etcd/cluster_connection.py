@@ -14,7 +14,7 @@ from etcdpilot.etcd.endpoints import HTTP2_GREETING, Endpoint
 from etcdpilot.etcd.transport import dialer
 from etcdpilot.etcd.transport.dialer import answer_to, client_hello
 from etcdpilot.etcd.transport.probe_deadlines import scaled
-from etcdpilot.model.etcd.learners import RaftRoles
+from etcdpilot.model.etcd.capabilities import RaftRoles
 
 if TYPE_CHECKING:
     from etcdpilot.etcd.client import CoreClient

@@ -10,9 +10,8 @@ from typing import Protocol
 from msgspec import Struct
 
 from etcdpilot.files.environment import child_environment, user_command_environment
-from etcdpilot.hosts.scripts.labels import LABEL
 from etcdpilot.hosts.scripts.shell_words import command
-from etcdpilot.hosts.scripts.write import GO_TO, SUFFIX
+from etcdpilot.hosts.scripts.write import GO_TO, LABEL, SUFFIX
 from etcdpilot.model.errors import HostFailed
 from etcdpilot.model.spec.consumers import SYSTEM_BUNDLES, ConsumerSpec
 from etcdpilot.model.spec.files import FileObservation, FileToWrite

@@ -33,13 +33,13 @@ from etcdpilot.libs.prompts import after_questions
 from etcdpilot.model.addresses import MemberUrl, is_address
 from etcdpilot.model.errors import EtcdpilotError, HostFailed
 from etcdpilot.model.member_refs import earlier
-from etcdpilot.model.reports.progress import route_listener
-from etcdpilot.model.reports.routes import (
+from etcdpilot.model.reports.client_paths import (
     OPEN_A_ROUTE,
     NeededTunnel,
     TunnelReason,
     describe_tunnels,
 )
+from etcdpilot.model.reports.progress import route_listener
 from etcdpilot.model.spec.cluster import ClusterSpec, MemberSpec
 
 if TYPE_CHECKING:

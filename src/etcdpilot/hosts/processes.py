@@ -223,7 +223,7 @@ def has_lost_its_files(pid: int, arguments: Sequence[str]) -> bool:
     wal = flag_values(arguments, "--wal-dir") or [f"{data[-1]}/member/wal"]
     if {f"{data[-1]}/member/snap", wal[-1]} <= {path.rpartition("/")[0] for path in paths}:
         return False  # the usual case costs `status` no shell
-    from etcdpilot.hosts.scripts.moved_files import MOVED_FILE
+    from etcdpilot.hosts.scripts.failed_start_scripts import MOVED_FILE
 
     words = ["/bin/sh", "-c", MOVED_FILE + 'moved_file "$@"', "sh", str(pid), data[-1], wal[-1]]
     environment = child_environment() | {"PATH": os.defpath}

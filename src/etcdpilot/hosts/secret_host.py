@@ -13,8 +13,7 @@ from etcdpilot.kube.interface import NAMESPACE, SECRET, KubeKind, KubeObject
 from etcdpilot.kube.objects import annotations_of
 from etcdpilot.model.advice import Remedy
 from etcdpilot.model.errors import HostFailed
-from etcdpilot.model.spec.client_secrets import KEY, WORKLOAD_KINDS, ClientSecret
-from etcdpilot.model.spec.consumers import ConsumerSpec
+from etcdpilot.model.spec.consumers import KEY, WORKLOAD_KINDS, ClientSecret, ConsumerSpec
 from etcdpilot.model.spec.files import FileObservation
 from etcdpilot.model.spec.pods import GROUP
 

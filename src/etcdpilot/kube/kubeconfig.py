@@ -15,8 +15,7 @@ from urllib.parse import quote, urlsplit
 import yaml
 
 from etcdpilot.files.misplaced_secrets import require_path, require_paths_in
-from etcdpilot.files.pem_files import clean_pem, read_pem
-from etcdpilot.files.user_files import read_text
+from etcdpilot.files.user_files import clean_pem, read_pem, read_text
 from etcdpilot.libs.proxies import proxy_url
 from etcdpilot.model.errors import SpecError
 from etcdpilot.model.inputs import KUBECONFIG, SECRET

@@ -6,7 +6,9 @@ from collections.abc import Mapping
 from datetime import datetime
 from typing import Any
 
-from etcdpilot.kube.interface import KubeObject
+from etcdpilot.kube.client import KubeApi
+from etcdpilot.kube.errors import KubeFailed
+from etcdpilot.kube.interface import VOLUME, KubeObject
 
 BLOCKING_EVENTS = ("FailedMount", "FailedAttachVolume", "FailedCreatePodSandBox")
 # Why a container waits for its image. Only the first may pass with the kubelet's next try.
@@ -88,3 +90,11 @@ def failed_readiness(pod: KubeObject) -> KubeObject:
     """Return its condition Ready if that is false, and otherwise nothing."""
     conditions = items(pod, "status", "conditions")
     return next((x for x in conditions if (x["type"], x.get("status")) == ("Ready", "False")), {})
+
+
+async def is_seen_terminating(api: KubeApi, volume: str) -> bool:
+    """Tell whether this volume is known to be deleted. False does not prove that it lasts."""
+    try:
+        return "deletionTimestamp" in part(await api.get(VOLUME, "", volume), "metadata")
+    except KubeFailed:
+        return False

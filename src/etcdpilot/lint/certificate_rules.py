@@ -84,7 +84,9 @@ def json_syntax(fragment: Fragment) -> Iterator[LintFinding]:
 
 
 def subjects(fragment: Fragment, node: Node) -> Iterator[LintFinding]:
-    from etcdpilot.pki.names import subject_problem  # imports cryptography, which is slow
+    from etcdpilot.pki.certificate_parser import (
+        subject_problem,  # imports cryptography, which is slow
+    )
 
     for part, _, value in (
         x for each in (node, *elements(child(node, "names"))) for x in items(each)

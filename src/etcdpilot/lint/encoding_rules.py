@@ -6,9 +6,8 @@ from collections.abc import Iterator
 
 from etcdpilot.libs.saved_text import encoding_of
 from etcdpilot.lint.fragments import Fragment, FragmentKind
-from etcdpilot.lint.masked_text import LOOKALIKE
 from etcdpilot.lint.starts import Texts
-from etcdpilot.lint.texts import Correction, Edit, LintFinding, Place
+from etcdpilot.lint.texts import LOOKALIKE, Correction, Edit, LintFinding, Place
 from etcdpilot.lint.units import variables_in
 from etcdpilot.lint.unparsed_lines import understood_lines
 from etcdpilot.model.advice import Advice, Command

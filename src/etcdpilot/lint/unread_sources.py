@@ -17,11 +17,10 @@ from etcdpilot.lint.manifests import (
     place_of,
     scalar,
 )
-from etcdpilot.lint.masked_text import TEMPLATE_PART, without_template_suffix
 from etcdpilot.lint.pod_rules import data_path
 from etcdpilot.lint.settings import EtcdStart, Setting, known
 from etcdpilot.lint.starts import ShellCommand, Texts, starts_member
-from etcdpilot.lint.texts import Document, Place
+from etcdpilot.lint.texts import TEMPLATE_PART, Document, Place, without_template_suffix
 from etcdpilot.model.etcd.etcd_options import option
 from etcdpilot.model.spec import bitnami
 

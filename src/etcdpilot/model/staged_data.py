@@ -10,8 +10,8 @@ from msgspec import Struct
 from etcdpilot.model.etcd.versions import Version
 from etcdpilot.model.reports.starts import ListedFile
 from etcdpilot.model.spec.cluster import Automatic, Source
+from etcdpilot.model.state.rebuild_record import WrittenCluster
 from etcdpilot.model.state.restore_record import RestoreSource, identity_of
-from etcdpilot.model.state.written_cluster import WrittenCluster
 
 
 class DataOrigin(Struct, frozen=True):

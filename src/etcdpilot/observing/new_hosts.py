@@ -14,7 +14,7 @@ from typing import TYPE_CHECKING
 
 from etcdpilot.hosts.scripts.script_output import Answers, complete_answers
 from etcdpilot.hosts.setup import measurements
-from etcdpilot.hosts.setup.conditions import CONDITIONS
+from etcdpilot.hosts.setup.measurements import CONDITIONS
 from etcdpilot.hosts.setup.service_trial import service_problem
 from etcdpilot.model.addresses import MemberUrl, is_address
 from etcdpilot.model.errors import HostFailed

@@ -45,7 +45,7 @@ def remember_identity(identity: records.Identity) -> RecordedState:
 def remember(state: StateFolder, identity: records.Identity) -> RecordedState:
     """Everything that a plan needs."""
     from etcdpilot.state.clients import issued_clients  # `status` needs none of these
-    from etcdpilot.state.paused import paused_programs
+    from etcdpilot.state.consumer_restarts import paused_programs
     from etcdpilot.state.restores import begun
     from etcdpilot.state.stopped_members import recorded_stops
     from etcdpilot.state.watches import recorded_watches
@@ -172,7 +172,7 @@ def open_connection(
         connection.use_tunnels(routes.tunnels)
         connection.reroute = routes.reconsider
     if wanted.adopted is not None and (user := wanted.adopted.user):
-        from etcdpilot.state.adopted_login import how_to_give_password, passwords_of
+        from etcdpilot.state.adoptions import how_to_give_password, passwords_of
 
         connection.if_refused = how_to_give_password(state, user)
         connection.lacks_password = True

@@ -16,8 +16,7 @@ from etcdpilot.libs.snapshot.live_records import LiveRecords
 from etcdpilot.libs.snapshot.mvcc import newest_record
 from etcdpilot.libs.snapshot.records import REVISION
 from etcdpilot.libs.snapshot.sizes import sizes_by_prefix
-from etcdpilot.libs.snapshot.table_values import AlarmKind, StoredAlarm, Tables
-from etcdpilot.libs.snapshot.tables import read_tables
+from etcdpilot.libs.snapshot.tables import AlarmKind, StoredAlarm, Tables, read_tables
 from etcdpilot.libs.snapshot.trailer import DIGEST, read_trailer
 from etcdpilot.libs.snapshot.values import Expected, FaultKind, KeysHash, Manifest, Verdict
 from etcdpilot.libs.snapshot.verify import verify
@@ -31,7 +30,7 @@ from etcdpilot.model.reports.progress import metering
 from etcdpilot.model.spec.users import AuthObservation, RoleSpec
 from etcdpilot.model.state.restore_record import REGISTRY_PREFIX, Programs, RestoreSource
 from etcdpilot.observing.members.users import grant_of
-from etcdpilot.state.places import FETCHED
+from etcdpilot.state.store import FETCHED
 
 QUICK_TO_HASH = 8 << 20
 RECORD_OVERHEAD = 33  # bytes: the revision that names a record, and its entry in the page

@@ -1,5 +1,6 @@
 """Creates and loads certificate authorities, and signs certificates with them."""
 
+from collections.abc import Iterator
 from dataclasses import dataclass, field
 from datetime import datetime, timedelta
 from typing import cast
@@ -9,34 +10,46 @@ from cryptography.hazmat.primitives import serialization
 from cryptography.hazmat.primitives.asymmetric.types import CertificateIssuerPublicKeyTypes
 
 from etcdpilot.model.errors import SpecError
+from etcdpilot.model.sentences import listed
 from etcdpilot.model.spec.certificates import (
     AUTHORITY_ATTRIBUTE,
     DEFAULT_AUTHORITY_LIFETIME,
     AuthoritySpec,
+    CertificateFacts,
     CertificateSpec,
     DistinguishedName,
     KeyUsage,
 )
 from etcdpilot.model.units import time_text
 from etcdpilot.pki.certificate_parser import (
-    ca_constraints,
-    extension_of,
-    is_key_of,
-    load_certificates,
-    pem,
-)
-from etcdpilot.pki.keys import PrivateKey, key_pem, load_key, make_key, signing_hash
-from etcdpilot.pki.names import (
     alternative_names,
+    ca_constraints,
+    chain,
     distinguished_name,
     extended_key_usage,
+    extension_of,
+    is_key_of,
     key_usage,
+    load_certificates,
+    pem,
+    read_certificate,
     x509_name,
+)
+from etcdpilot.pki.keys import (
+    PrivateKey,
+    key_pem,
+    load_key,
+    make_key,
+    public_key_digest,
+    signing_hash,
 )
 
 # A host whose clock is a little behind must accept a certificate that was just issued.
 CLOCK_TOLERANCE = timedelta(minutes=5)
 authority_key_identifier = x509.AuthorityKeyIdentifier.from_issuer_subject_key_identifier
+
+CLOCK_AHEAD = timedelta(seconds=30)  # of the signer; whoever uses the certificate waits so long
+SHORT_LIVED = timedelta(hours=1)  # only shown once, and never renewed
 
 
 @dataclass(frozen=True, slots=True)
@@ -267,3 +280,57 @@ def certificate_builder(
         .not_valid_before(begin)
         .not_valid_after(end)
     )
+
+
+def accepted(
+    answer: bytes, spec: CertificateSpec, key: bytes, authority: bytes, now: datetime
+) -> Issued:
+    """`authority`: the CA certificate, followed by its chain. Of the answer, only the certificate
+    for `key` is used. ValueError says what is wrong with it."""
+    try:
+        found = load_certificates(answer)
+    except SpecError:
+        raise ValueError("It printed no PEM certificate.") from None
+    public = public_key_digest(load_key(key).public_key())
+    leaf = next((each for each in found if read_certificate(pem(each)).public_key == public), None)
+    if leaf is None:
+        raise ValueError("Its certificate is not for the key in the request.")
+    above = load_certificates(authority)
+    if faults := list(faults_of(leaf, spec, above[0], now)):
+        raise ValueError(" ".join(f"The certificate {each}." for each in faults))
+    whole = (leaf, *(each for each in above if each.subject != each.issuer))
+    return Issued(spec, b"".join(map(pem, whole)), key, leaf.not_valid_after_utc)
+
+
+def faults_of(
+    leaf: x509.Certificate, spec: CertificateSpec, authority: x509.Certificate, now: datetime
+) -> Iterator[str]:
+    """Members would reject it, it would allow too much, or each plan would renew it again."""
+    facts, ca = read_certificate(pem(leaf)), read_certificate(pem(authority))
+    if len(chain(pem(leaf), pem(authority))) != 2:
+        yield f"was not signed by {authority.subject.rfc4514_string()}, but by {leaf.issuer.rfc4514_string()}"
+    elif facts.authority_key_id != ca.subject_key_id:
+        yield "lacks the key identifier of its CA (authorityKeyIdentifier)"
+    if facts.is_ca:
+        yield "is a CA certificate"
+    if facts.common_name != spec.common_name:
+        yield f"has the common name {facts.common_name!r}, not {spec.common_name!r}"
+    if missing := sorted(set(spec.hosts) - set(facts.hosts)):
+        yield f"lacks the SANs {listed(tuple(missing))}"
+    if surplus := sorted({*facts.hosts, *facts.other_names} - set(spec.hosts)):
+        yield f"has SANs that were not requested: {listed(tuple(surplus))}"
+    if usages := sorted(set(spec.extended_usages) - set(facts.extended_usages)):
+        yield f"does not allow {listed(tuple(usages))}"
+    if facts.usages and KeyUsage.DIGITAL_SIGNATURE not in facts.usages:
+        yield "does not allow digital signatures"
+    yield from faults_of_validity(facts, spec, now)
+
+
+def faults_of_validity(
+    facts: CertificateFacts, spec: CertificateSpec, now: datetime
+) -> Iterator[str]:
+    left, whole = facts.not_after - now, facts.not_after - facts.not_before
+    if facts.not_before > now + CLOCK_AHEAD:
+        yield f"is not valid before {time_text(facts.not_before)}"
+    elif left <= timedelta(0) or (spec.lifetime_under_other_ca > SHORT_LIVED and left < whole / 3):
+        yield f"expires on {time_text(facts.not_after)}, so it would be renewed again at once"

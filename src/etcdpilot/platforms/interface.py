@@ -16,9 +16,8 @@ from etcdpilot.model.spec.cluster import ClusterSpec, MemberSpec
 from etcdpilot.model.spec.files import FileSpec
 from etcdpilot.model.spec.plan_phrases import Wording
 from etcdpilot.model.state.drift import Drift
-from etcdpilot.model.state.last_run import LastRun
 from etcdpilot.model.state.observation import HostObservation
-from etcdpilot.model.state.recorded_state import RecordedState
+from etcdpilot.model.state.recorded_state import LastRun, RecordedState
 from etcdpilot.model.state.rollout import ChangedMember
 from etcdpilot.rendering.options import Options
 from etcdpilot.rendering.process_options import options_in_force

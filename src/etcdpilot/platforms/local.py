@@ -7,8 +7,8 @@ from etcdpilot.model.advice import Act, Command
 from etcdpilot.model.plans.plans import PlanningInput, Refusal
 from etcdpilot.model.spec.cluster import MemberSpec
 from etcdpilot.model.spec.files import FileSpec, Text
-from etcdpilot.model.state.last_run import LastRun
 from etcdpilot.model.state.observation import HostObservation
+from etcdpilot.model.state.recorded_state import LastRun
 from etcdpilot.platforms.on_hosts import HostPlatform
 from etcdpilot.rendering.local_script import local_script, programs_in, script_path
 from etcdpilot.rendering.options import Options

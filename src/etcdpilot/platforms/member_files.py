@@ -10,11 +10,16 @@ from etcdpilot.model.spec.files import Files, FileSpec, ProvidedFile, Text
 from etcdpilot.model.state.observation import Marker, Observation
 from etcdpilot.model.state.recorded_state import RecordedState
 from etcdpilot.platforms.registry import platform_of
-from etcdpilot.rendering.certificate_files import certificate_files, files_owner, with_certificates
+from etcdpilot.rendering.certificate_files import (
+    certificate_files,
+    files_owner,
+    list_file,
+    wanted_list,
+    with_certificates,
+)
 from etcdpilot.rendering.marker import marker_text
 from etcdpilot.rendering.options import InitialCluster, initial_cluster, member_options
 from etcdpilot.rendering.process_options import options_in_force
-from etcdpilot.rendering.revocation_list import list_file, wanted_list
 
 
 def all_files(wanted: ClusterSpec, recorded: RecordedState) -> Files:

@@ -15,12 +15,11 @@ from etcdpilot.model.state.recorded_state import RecordedState
 from etcdpilot.platforms.interface import BackupTimer
 from etcdpilot.platforms.on_hosts import HostPlatform
 from etcdpilot.platforms.ownership import belongs_to, has_adopted_data
-from etcdpilot.rendering.env_file import HEADER, env_file
 from etcdpilot.rendering.marker import controller_path
 from etcdpilot.rendering.options import Options, split, variable
 from etcdpilot.rendering.process_options import environment_options, flag_options, options_in_force
 from etcdpilot.rendering.schedule import enabled_timer, member_schedule, on_members, timer_unit
-from etcdpilot.rendering.unit import is_unit_of, unit, unit_path
+from etcdpilot.rendering.unit import HEADER, env_file, is_unit_of, unit, unit_path
 from etcdpilot.rendering.unit_quoting import glob_path
 
 # They are never flags. The cluster file refuses them too.

@@ -7,8 +7,10 @@ cluster on this machine could not be started otherwise.
 from __future__ import annotations
 
 import os
+import shutil
 import subprocess
 import sys
+import tempfile
 from collections.abc import Callable, Iterable
 from copy import replace
 from functools import partial
@@ -16,7 +18,7 @@ from importlib.util import find_spec
 from itertools import chain
 from pathlib import Path
 
-from etcdpilot.files.environment import FOR_PIP, child_environment
+from etcdpilot.files.environment import FOR_GO, FOR_PIP, child_environment
 from etcdpilot.files.permissions import is_trusted
 from etcdpilot.files.user_files import digest_of
 from etcdpilot.model.advice import Advice, Command, Remedy
@@ -25,7 +27,7 @@ from etcdpilot.model.etcd.processors import FIRST_ARCHIVES
 from etcdpilot.model.etcd.releases import NEWEST, OLDEST_LINE, choices, is_suitable
 from etcdpilot.model.etcd.versions import Version
 from etcdpilot.model.spec.cluster import Archive
-from etcdpilot.releases import archives, modules, packages
+from etcdpilot.releases import archives, packages
 from etcdpilot.releases.cache import cached_or_new
 from etcdpilot.releases.downloads import MissingArchive, local_path, without_query
 from etcdpilot.releases.glibc import Glibc, require_glibc, runs_with
@@ -49,6 +51,14 @@ ARCHIVE = "ETCDPILOT_ARCHIVE"  # as etcd.source.archive; #sha256=… may follow
 DIGEST_MARK = "#sha256="
 
 Attempt = tuple[str, Callable[[], LocalBinary]]
+
+BUILD_SECONDS = 1800
+COMPILER_OPTIONS = ("-trimpath", "-gcflags=all=-dwarf=false")  # the linker would drop debug data
+MODULES = {
+    "etcd": "go.etcd.io/etcd/server/v3",
+    "etcdctl": "go.etcd.io/etcd/etcdctl/v3",
+    "etcdutl": "go.etcd.io/etcd/etcdutl/v3",
+}
 
 
 def choose_etcd() -> LocalBinary:
@@ -229,7 +239,7 @@ def source_of(address: str, digest: str) -> Archive:
 
 
 def from_modules(version: Version, architecture: str, patience: Patience) -> LocalBinary:
-    build = partial(modules.build, version, architecture=architecture, patience=patience)
+    build = partial(build_from_modules, version, architecture=architecture, patience=patience)
     place = cached_or_new(version, architecture, "modules", build)
     return LocalBinary(place, version, "built from its Go modules")
 
@@ -269,3 +279,61 @@ def installer() -> list[str]:
     if uv is None:
         raise SpecError("This Python has no pip, and uv is not on PATH.")
     return [str(uv), "pip", "install", "--python", sys.executable]
+
+
+# Builds etcd from its Go modules, on machines that have `go`. Go checks each module against its
+# checksum database.
+
+
+def build_from_modules(
+    version: Version, folder: Path, architecture: str = "", patience: Patience | None = None
+) -> Path:
+    """Write etcd, etcdctl and etcdutl to `folder`, and return that.
+
+    Each program is the main package of a module. `go install …@version` refuses them because of
+    their replace lines, so they are built as dependencies of an empty module.
+    """
+    go = shutil.which("go")
+    if go is None:
+        raise SpecError("This machine has no `go`.", remedy="Install Go, or name another source.")
+    environment = child_environment(needed=FOR_GO) | {"CGO_ENABLED": "0"}
+    if architecture:
+        system, _, processor = architecture.rpartition("_")
+        environment |= {"GOOS": system or "linux", "GOARCH": processor}
+    with tempfile.TemporaryDirectory() as scratch:
+        place = Path(scratch)
+        (place / "go.mod").write_text("module programs\n\ngo 1.24\n")
+
+        def run(*words: str, what: str = "", patience: Patience | None = None) -> None:
+            done = run_program(
+                [go, *words],
+                place,
+                timeout=BUILD_SECONDS,
+                patience=patience,
+                what=what,
+                environment=environment,
+            )
+            if done.returncode != 0:
+                raise SpecError(
+                    f"`go {words[0]}` failed for etcd {version}.",
+                    why=done.stderr.strip()[-400:],
+                    remedy="Check Go's settings with `go env`, or name another source.",
+                )
+
+        # This downloads only small files, and shows within seconds whether modules are available.
+        names = [f"{module}@v{version}" for module in MODULES.values()]
+        run("list", "-m", *names, patience=patience or patient())
+        run("get", *names, what=f"Downloading the source of etcd {version}")
+        for program, module in MODULES.items():
+            what = f"Building {program} {version}, because no download was possible. This takes minutes"
+            run(
+                "build",
+                *COMPILER_OPTIONS,
+                "-ldflags",
+                "-s -w",
+                "-o",
+                str(folder / program),
+                module,
+                what=what,
+            )
+    return folder

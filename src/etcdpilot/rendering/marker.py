@@ -22,8 +22,8 @@ from etcdpilot.libs.varint import varint
 from etcdpilot.model.json_values import from_json, to_json
 from etcdpilot.model.member_refs import plain_name, read_member
 from etcdpilot.model.spec.cluster import PLAIN_NAME, ClusterSpec, MemberSpec
-from etcdpilot.model.state.last_run import LastRun
 from etcdpilot.model.state.observation import Marker
+from etcdpilot.model.state.recorded_state import LastRun
 
 ABOUT = (
     "Written by etcdpilot. It tells the guard of this member whose data it must find. Not secret."

@@ -17,8 +17,8 @@ from etcdpilot.model.spec.cluster import (
     Static,
 )
 from etcdpilot.model.state.recorded_state import RecordedState
+from etcdpilot.rendering.certificate_files import list_options
 from etcdpilot.rendering.first_release import TIMERS
-from etcdpilot.rendering.revocation_list import list_options
 from etcdpilot.rendering.security import tls_options
 
 # Names without dashes ("data-dir") with their values, in the order in which they are written.

@@ -1,11 +1,12 @@
-"""Records what a restore still owes to the consumers. Each record precedes its deed."""
+"""Records what a restore still owes to the consumers, and whose automatic failover etcdpilot has
+paused. Each record precedes its deed."""
 
 from collections.abc import Iterable
 from copy import replace
 
-from etcdpilot.model.state.consumer_restarts import HeldPatroni, LeftConsumer
-from etcdpilot.model.state.patroni import PatroniCluster
-from etcdpilot.state.directory import LockedState
+from etcdpilot.model.state.consumer_restarts import HeldPatroni, LeftConsumer, PatroniCluster
+from etcdpilot.model.state.operations import OpenOperation, OperationKind
+from etcdpilot.state.directory import LockedState, StateFolder
 from etcdpilot.state.records import CONSUMER_RESTARTS
 
 
@@ -37,3 +38,29 @@ def note_outcome(state: LockedState, title: str, why_not: str = "") -> None:
         left += (LeftConsumer(title, why_not),)
     if left != record.left:
         state.write(CONSUMER_RESTARTS, replace(record, left=left))
+
+
+# Records which programs have no automatic failover at the moment, because etcdpilot paused it.
+
+
+def paused_programs(state: StateFolder) -> tuple[str, ...]:
+    pause = state.operation(OperationKind.PAUSE)
+    return pause.to_resume if pause else ()
+
+
+def note_paused(state: LockedState, program: str) -> None:
+    """Written before the pause, so that an interrupted command is followed by a resumption."""
+    note_pause(state, {*paused_programs(state), program})
+
+
+def note_resumed(state: LockedState, program: str) -> None:
+    note_pause(state, set(paused_programs(state)) - {program})
+
+
+def note_pause(state: LockedState, programs: set[str]) -> None:
+    """Every change resumes it, also if the one that has paused it is not needed any more."""
+    if programs:
+        paused = tuple(sorted(programs))
+        state.open_operation(OpenOperation(OperationKind.PAUSE, ("apply",), to_resume=paused))
+    else:
+        state.close_operation(OperationKind.PAUSE)

@@ -31,7 +31,6 @@ from etcdpilot.model.state.operations import (
     operation_about,
 )
 from etcdpilot.model.state.rotation import RotationPhase
-from etcdpilot.state.places import RecordPlaces
 from etcdpilot.state.record_types import Note, Record, Stored, file_record
 from etcdpilot.state.records import (
     CLIENTS,
@@ -43,6 +42,7 @@ from etcdpilot.state.records import (
     ROTATION,
     StateFormat,
 )
+from etcdpilot.state.store import RecordPlaces
 
 FORMAT = 2
 

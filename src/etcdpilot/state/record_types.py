@@ -7,7 +7,7 @@ from typing import Any, NamedTuple, cast
 
 from etcdpilot.model.errors import SpecError
 from etcdpilot.model.json_values import from_json, to_json
-from etcdpilot.state.places import RecordPlaces
+from etcdpilot.state.store import RecordPlaces
 
 # Makes the error for a damaged record, from its name and the cause. None: it counts as missing.
 IfDamaged = Callable[[RecordPlaces, str, str], SpecError] | None

@@ -24,18 +24,15 @@ from etcdpilot.model.spec.bootstrap import ResolvedBootstrap
 from etcdpilot.model.spec.revocations import RevocationList
 from etcdpilot.model.state.consumer_restarts import ConsumerRestarts
 from etcdpilot.model.state.generations import Generation
-from etcdpilot.model.state.last_run import LastRun
 from etcdpilot.model.state.locks import Controller
-from etcdpilot.model.state.lost_hosts import LostHost
-from etcdpilot.model.state.open_watches import OpenWatches
 from etcdpilot.model.state.operations import OpenOperation
-from etcdpilot.model.state.recorded_state import IssuedClient
+from etcdpilot.model.state.recorded_state import IssuedClient, LastRun, LostHost, OpenWatches
 from etcdpilot.model.state.restore_record import Former, GivenUpCopy, Restore, Unpacked
 from etcdpilot.model.state.rollout import Rollout
 from etcdpilot.model.state.rotation import Rotation
 from etcdpilot.model.state.serials import Serials
-from etcdpilot.state.places import RecordPlaces
 from etcdpilot.state.record_types import Family, Note, PairRecords, Record, file_record
+from etcdpilot.state.store import RecordPlaces
 
 
 class Identity(Struct, frozen=True):

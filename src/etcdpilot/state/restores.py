@@ -17,7 +17,6 @@ from etcdpilot.libs.durable_files import rename_durably
 from etcdpilot.model.state.operations import OpenOperation, OperationKind
 from etcdpilot.model.state.restore_record import Former, ReplacedCluster, Restore, Unpacked
 from etcdpilot.state.directory import LockedState, StateFolder
-from etcdpilot.state.places import FETCHED, FETCHING, RECOVERY
 from etcdpilot.state.records import (
     FORMER,
     GIVEN_UP,
@@ -27,6 +26,7 @@ from etcdpilot.state.records import (
     HighestRevision,
     Identity,
 )
+from etcdpilot.state.store import FETCHED, FETCHING, RECOVERY
 
 
 def unfinished(state: StateFolder) -> Restore | None:

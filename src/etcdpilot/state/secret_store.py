@@ -28,9 +28,8 @@ from etcdpilot.state import lease
 from etcdpilot.state.journal import appended, shortened
 from etcdpilot.state.lease import ClusterLease
 from etcdpilot.state.named_object import NamedObject, annotation
-from etcdpilot.state.places import RecordPlaces
 from etcdpilot.state.records import JOURNAL
-from etcdpilot.state.store import RecordCopies, RecordDirectory, owner_of
+from etcdpilot.state.store import RecordCopies, RecordDirectory, RecordPlaces, owner_of
 
 KIB = 1024
 LARGEST = 1000 * KIB  # Kubernetes allows 1 MiB

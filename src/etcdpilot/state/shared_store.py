@@ -30,12 +30,11 @@ from etcdpilot.state import shared_problems as problems
 from etcdpilot.state.journal import appended, shortened
 from etcdpilot.state.last_copy import waiting_notes
 from etcdpilot.state.lease import ClusterLease
-from etcdpilot.state.places import RecordPlaces
 from etcdpilot.state.records import JOURNAL
 from etcdpilot.state.shared_document import SharedDocument
 from etcdpilot.state.shared_problems import StateFault
 from etcdpilot.state.shelf import ShelfLease
-from etcdpilot.state.store import RecordDirectory, owner_of
+from etcdpilot.state.store import RecordDirectory, RecordPlaces, owner_of
 from etcdpilot.state.vault import Vault, VaultSight
 
 ACTOR = "ETCDPILOT_ACTOR"

@@ -13,12 +13,13 @@ from etcdpilot.model.plans.plans import Plan
 from etcdpilot.model.plans.saved_plans import change_in, plan_from_document, plan_to_document
 from etcdpilot.model.reports.maintenance import UpkeepRecord
 from etcdpilot.model.reports.problems import AcceptedWarning, ProblemList
-from etcdpilot.model.spec.notices import SentNotices
-from etcdpilot.model.spec.upkeep_policy import AutomaticChange, ChangeHistory, Proposal
+from etcdpilot.model.spec.upkeep_policy import AutomaticChange, ChangeHistory, Proposal, SentNotices
 from etcdpilot.state.directory import StateFolder
-from etcdpilot.state.places import RecordPlaces
 from etcdpilot.state.record_types import Note
-from etcdpilot.state.store import RecordDirectory
+from etcdpilot.state.records import SIZES
+from etcdpilot.state.store import RecordDirectory, RecordPlaces
+
+SIZES_APART, SIZES_KEPT = 600.0, 7 * 86400.0  # seconds
 
 
 def damaged_history(places: RecordPlaces, name: str, why: str) -> SpecError:
@@ -116,3 +117,13 @@ def other_run(state: StateFolder) -> tuple[int, datetime] | None:
         return int(pid), datetime.fromisoformat(began)
     except OSError, ValueError:
         return None
+
+
+def record_size(state: StateFolder, at: float, used: int) -> tuple[tuple[float, int], ...]:
+    """The sizes of the last week, with the present one at the end. The file is written every ten
+    minutes at most."""
+    before = tuple(each for each in state.read(SIZES) if at - SIZES_KEPT <= each[0] < at)
+    sizes = (*before, (at, used))
+    if not before or at - before[-1][0] >= SIZES_APART:
+        state.note(SIZES, sizes)
+    return sizes

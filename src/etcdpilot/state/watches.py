@@ -2,7 +2,7 @@
 
 from collections.abc import Collection
 
-from etcdpilot.model.state.open_watches import OPEN_WATCHES_CODE, OpenWatches
+from etcdpilot.model.state.recorded_state import OPEN_WATCHES_CODE, OpenWatches
 from etcdpilot.state.directory import LockedState, StateFolder
 from etcdpilot.state.records import OPEN_WATCHES
 

@@ -19,8 +19,7 @@ import pytest
 import yaml
 
 from etcdpilot.backups.catalogue import manifest_bytes
-from etcdpilot.backups.keyring import Sealing
-from etcdpilot.backups.signatures import signed
+from etcdpilot.backups.keyring import Sealing, signed
 from etcdpilot.libs.envelope.keys import new_identity, public_key_of
 from etcdpilot.libs.envelope.signatures import new_signing_key
 from etcdpilot.libs.envelope.streams import sealed

@@ -11,8 +11,7 @@ from pathlib import Path
 from typing import Any
 
 from etcdpilot.features.confd.log import ConfdLog
-from etcdpilot.features.confd.loops import Confd
-from etcdpilot.features.confd.source import HistoryLost, KeyUpdate, State, covers
+from etcdpilot.features.confd.loops import Confd, HistoryLost, KeyUpdate, State, covers
 from etcdpilot.features.confd.templates.world import TemplateEnvironment
 from etcdpilot.features.confd.values import ConfdSettings
 

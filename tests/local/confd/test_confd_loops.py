@@ -10,8 +10,7 @@ from pathlib import Path
 
 import pytest
 
-from etcdpilot.features.confd.loops import Confd
-from etcdpilot.features.confd.source import outermost
+from etcdpilot.features.confd.loops import Confd, outermost
 from etcdpilot.model.errors import SpecError
 from lab.support.waits import async_until
 from tests.local.confd.folders import Folder, Memory

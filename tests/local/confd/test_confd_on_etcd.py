@@ -25,8 +25,7 @@ import pytest
 from etcdpilot.etcd.client import CoreClient
 from etcdpilot.etcd.errors import EtcdError
 from etcdpilot.features.confd.log import ConfdLog
-from etcdpilot.features.confd.loops import Confd
-from etcdpilot.features.confd.source import EtcdSource, HistoryLost
+from etcdpilot.features.confd.loops import Confd, EtcdSource, HistoryLost
 from etcdpilot.features.confd.templates.world import TemplateEnvironment
 from etcdpilot.features.confd.values import ConfdSettings
 from lab.support.local.etcd_clients import leader_of, tls_of

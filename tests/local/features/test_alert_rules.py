@@ -11,7 +11,7 @@ import pytest
 import yaml
 
 from etcdpilot.features.monitor.rules import rules_document
-from etcdpilot.features.monitor.targets import MonitoredCluster, Target
+from etcdpilot.features.monitor.scrape_config import MonitoredCluster, Target
 from lab.support.extent import only_long
 from tests.local.prometheus import needs_prometheus, promtool
 

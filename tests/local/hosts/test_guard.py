@@ -22,9 +22,9 @@ from etcdpilot.libs.identifiers import as_hex, cluster_id, member_id
 from etcdpilot.model.reports.starts import StartFault
 from etcdpilot.model.state.observation import Marker
 from etcdpilot.observing.starts.causes import cause_of
-from etcdpilot.rendering.env_file import env_file
 from etcdpilot.rendering.guard import GUARD, guard_text
 from etcdpilot.rendering.marker import marker_text
+from etcdpilot.rendering.unit import env_file
 from lab.support.etcd_versions import every_line
 from lab.support.local.raw_etcd import free_ports
 

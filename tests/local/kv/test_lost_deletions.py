@@ -3,7 +3,7 @@
 import pytest
 
 from etcdpilot.etcd.errors import UnknownOutcome
-from etcdpilot.features.keys.prefix_deletion import delete_prefix
+from etcdpilot.features.keys.deletion import delete_prefix
 from etcdpilot.model.errors import ClusterFailed
 from tests.local.kv.helping import call_with_client
 

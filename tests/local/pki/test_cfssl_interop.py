@@ -15,10 +15,9 @@ from pathlib import Path
 import pytest
 
 from etcdpilot.features.cfssl.certinfo import bundle, certificate_info
-from etcdpilot.features.cfssl.defaults import print_defaults
+from etcdpilot.features.cfssl.command import example_text
 from etcdpilot.features.cfssl.errors import CfsslError
-from etcdpilot.features.cfssl.issuance import generate, init_authority, load_signer, sign
-from etcdpilot.features.cfssl.output import Output
+from etcdpilot.features.cfssl.issuance import Output, generate, init_authority, load_signer, sign
 from etcdpilot.model.spec.certificates import CertificateFacts
 from etcdpilot.pki.certificate_parser import key_matches, read_certificate
 from lab.support.extent import LONG
@@ -248,7 +247,7 @@ def test_cfssljson_creates_the_same_files_from_our_output(
 
 @pytest.mark.parametrize("kind", ["config", "csr", "list"])
 def test_the_defaults_are_cfssls_to_the_byte(cfssl: Cfssl, kind: str):
-    our, their = print_defaults(kind), cfssl.run("print-defaults", kind).stdout
+    our, their = example_text(kind), cfssl.run("print-defaults", kind).stdout
     # cfssl prints the list in any order.
     assert our == their or (kind == "list" and {*our.splitlines()} == {*their.splitlines()})
 

@@ -125,9 +125,8 @@ def with_its_authoritys_subject(outside: OutsideCa) -> None:
     from cryptography import x509
     from cryptography.hazmat.primitives import hashes
 
-    from etcdpilot.pki.certificate_parser import pem
+    from etcdpilot.pki.certificate_parser import alternative_names, pem
     from etcdpilot.pki.keys import key_pem, make_key
-    from etcdpilot.pki.names import alternative_names
 
     key, root = make_key(KeyKind.ECDSA_P256), outside.root
     leaf = (

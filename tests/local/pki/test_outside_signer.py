@@ -14,7 +14,7 @@ from etcdpilot.applying.outside_signer import OutsideAuthority
 from etcdpilot.hosts.processes import is_running
 from etcdpilot.model.errors import Refused, SpecError
 from etcdpilot.model.spec.certificates import CertificateSpec
-from etcdpilot.model.spec.given import SigningCommand
+from etcdpilot.model.spec.issuers import SigningCommand
 from etcdpilot.pki.certificate_parser import chain, key_matches, read_certificate
 from lab.support.waits import until
 from tests.local.pki.corporate_cluster import LINES, Corporate, long_run

@@ -14,8 +14,7 @@ from pathlib import Path
 from etcdpilot.backups.directory import DirectoryStore
 from etcdpilot.backups.interface import SnapshotStore, StoredFile, StoreFailed
 from etcdpilot.backups.stream.chains import Chains
-from etcdpilot.backups.stream.moments import locate
-from etcdpilot.backups.stream.periods import Period, periods_of
+from etcdpilot.backups.stream.moments import Period, locate, periods_of
 from etcdpilot.backups.stream.point_in_time import rebuilt
 from etcdpilot.backups.stream.recorder import Pace
 from etcdpilot.etcd.client import CoreClient

@@ -22,7 +22,17 @@ from etcdpilot.model.spec.files import (
     Text,
 )
 from etcdpilot.model.state.restore_record import Former, Restore
-from etcdpilot.model.steps.adoption_steps import MoveIntoService, TryServices
+from etcdpilot.model.steps.adoption_steps import (
+    CopyTokenKey,
+    MoveIntoService,
+    RenewOnNodes,
+    RetireOldPod,
+    StartControlPlane,
+    StopControlPlane,
+    SwitchService,
+    TryAlias,
+    TryServices,
+)
 from etcdpilot.model.steps.certificate_steps import (
     AdvanceCaRotation,
     CreateAuthorities,
@@ -44,8 +54,6 @@ from etcdpilot.model.steps.member_steps import (
     StartLearner,
     UpdateMember,
 )
-from etcdpilot.model.steps.move_in_steps import CopyTokenKey, RetireOldPod, SwitchService, TryAlias
-from etcdpilot.model.steps.node_steps import RenewOnNodes, StartControlPlane, StopControlPlane
 from etcdpilot.model.steps.release_steps import (
     CancelDowngrade,
     CheckOldRelease,

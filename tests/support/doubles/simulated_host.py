@@ -13,7 +13,6 @@ from etcdpilot.model.knowledge import Absent, Known, Unknown
 from etcdpilot.model.spec.certificates import CertificateFacts
 from etcdpilot.model.spec.cluster import MemberSpec
 from etcdpilot.model.spec.files import FileObservation
-from etcdpilot.model.state.last_run import LastRun
 from etcdpilot.model.state.observation import (
     DataObservation,
     HostObservation,
@@ -22,6 +21,7 @@ from etcdpilot.model.state.observation import (
     Process,
     ServiceObservation,
 )
+from etcdpilot.model.state.recorded_state import LastRun
 from etcdpilot.rendering.unit import unit_path
 
 MACHINE = Machine("amd64", "Linux", 252, 4, 8 * 2**30, 0.0, False, (), 50 * 2**30)

@@ -17,10 +17,9 @@ from etcdpilot.model.knowledge import Known, Unknown
 from etcdpilot.model.plans.plans import Plan, PlanningInput
 from etcdpilot.model.spec.cluster import ClusterSpec, Roster
 from etcdpilot.model.spec.users import AuthObservation
-from etcdpilot.model.state.last_run import LastRun
 from etcdpilot.model.state.membership import Membership
 from etcdpilot.model.state.observation import EtcdObservation, Observation
-from etcdpilot.model.state.recorded_state import RecordedState
+from etcdpilot.model.state.recorded_state import LastRun, RecordedState
 from etcdpilot.observing.members.member_status import SILENT
 from etcdpilot.observing.members.membership import first_inquiry, membership
 from etcdpilot.platforms.member_files import all_files

@@ -5,8 +5,7 @@ from datetime import UTC, datetime
 
 from etcdpilot.backups.catalogue import list_backups, manifest_bytes
 from etcdpilot.backups.directory import DirectoryStore
-from etcdpilot.backups.keyring import Keyring, Sealing
-from etcdpilot.backups.signatures import authenticity_of, signed
+from etcdpilot.backups.keyring import Keyring, Sealing, authenticity_of, signed
 from etcdpilot.libs.envelope.signatures import new_signing_key
 from etcdpilot.model.spec.backups import BackupKeys
 from etcdpilot.state.records import BACKUP_SIGNING, IDENTITY, Identity, SigningKey

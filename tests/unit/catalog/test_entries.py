@@ -15,8 +15,8 @@ from etcdpilot.catalog.entry import (
     entries,
     read_entries,
 )
+from etcdpilot.catalog.fitted_advice import programs
 from etcdpilot.catalog.lookup import recognise
-from etcdpilot.catalog.programs import programs
 from etcdpilot.libs.log_formats import Envelope, parse_record
 from etcdpilot.model.advice import Remedy
 from etcdpilot.model.etcd.etcd_options import option

@@ -9,8 +9,8 @@ from click.testing import CliRunner
 
 from etcdpilot.catalog import lookup
 from etcdpilot.catalog.entry import all_entries
+from etcdpilot.catalog.fitted_advice import programs
 from etcdpilot.catalog.log_summary import LogSummary
-from etcdpilot.catalog.programs import programs
 from etcdpilot.cli.logs import text_of
 from etcdpilot.cli.main import main
 from etcdpilot.observing.starts.log_lines import line_of

@@ -7,8 +7,7 @@ import pytest
 from click.testing import CliRunner
 
 from etcdpilot.cli.main import VERBS, main
-from etcdpilot.console.groups import spelling_of
-from etcdpilot.console.habits import in_own_words
+from etcdpilot.console.groups import in_own_words, spelling_of
 from tests.support.commands_by_effect import LOOKING
 from tests.support.commands_by_output import WITHOUT_JSON, every_command
 from tests.unit.project import command_parser

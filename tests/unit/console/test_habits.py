@@ -8,8 +8,7 @@ import pytest
 from click.testing import CliRunner
 
 from etcdpilot.cli.main import main
-from etcdpilot.console.groups import spelling_of
-from etcdpilot.console.habits import in_own_words
+from etcdpilot.console.groups import in_own_words, spelling_of
 from etcdpilot.console.help_pages import examples_of, is_shared, short_help
 from tests.support.commands_by_output import every_command
 from tests.unit.project.command_parser import parsed

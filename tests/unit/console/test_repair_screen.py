@@ -12,8 +12,8 @@ from etcdpilot.console.findings.diagnosis import folded_gaps
 from etcdpilot.console.losses import copies_text
 from etcdpilot.console.recovery.copy_table import USED, CopyRow, CopyTable
 from etcdpilot.console.recovery.restores import RestoreOutcome
+from etcdpilot.console.repair.heartbeat import StatusLine
 from etcdpilot.console.repair.screen import RepairScreen
-from etcdpilot.console.repair.status_line import StatusLine
 from etcdpilot.console.repair.steps import StepCounter
 from etcdpilot.console.repair.terminal import RepairTerminal
 from etcdpilot.console.selecting.invocation import Invocation
@@ -27,7 +27,7 @@ from etcdpilot.model.losses import (
     LossCause,
     LossReport,
 )
-from etcdpilot.model.plans.events import Done, Failed, Planned
+from etcdpilot.model.plans.runs import Done, Failed, Planned
 from etcdpilot.model.state.restore_record import GivenUpCopy
 from etcdpilot.model.steps.steps import RestartMember
 from etcdpilot.workflows.repair.loop import continue_killed_repair

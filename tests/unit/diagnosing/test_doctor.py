@@ -30,15 +30,16 @@ from etcdpilot.model.reports.client_paths import (
     ClientAdmission,
     GatewayAnswer,
     GatewayState,
+    NeededTunnel,
     Obstacle,
+    TunnelReason,
 )
+from etcdpilot.model.reports.connections import OpenConnections, PeerListener, SigningCa
 from etcdpilot.model.reports.contents import Contents, Undecodable
 from etcdpilot.model.reports.evidence import ClusterEvidence, Consumer, LivenessProbe
 from etcdpilot.model.reports.handshakes import Handshake, HandshakeOutcome
-from etcdpilot.model.reports.health import Proof
+from etcdpilot.model.reports.health_answers import Proof
 from etcdpilot.model.reports.past_data import PastData
-from etcdpilot.model.reports.peers import OpenConnections, PeerListener, SigningCa
-from etcdpilot.model.reports.routes import NeededTunnel, TunnelReason
 from etcdpilot.model.reports.stream import Recording, StreamGap
 from etcdpilot.model.spec.backups import (
     BackupComparison,
@@ -51,8 +52,7 @@ from etcdpilot.model.state.auth_differences import OPEN, AuthDifferences
 from etcdpilot.model.state.entrances import Entrance, EntranceKind
 from etcdpilot.model.state.member_state import Port, Signs
 from etcdpilot.model.state.membership import Membership
-from etcdpilot.model.state.observation import Marker
-from etcdpilot.model.state.returned import ReturnedMember
+from etcdpilot.model.state.observation import Marker, ReturnedMember
 from etcdpilot.model.steps.steps import RestartMember
 from etcdpilot.model.unreachable import NoAnswer
 from etcdpilot.observing.installed import consumers

@@ -12,8 +12,8 @@ from etcdpilot.diagnosing.rules import diagnose
 from etcdpilot.model.advice import Remedy
 from etcdpilot.model.findings import Finding
 from etcdpilot.model.knowledge import Known
+from etcdpilot.model.reports.connections import OpenConnections
 from etcdpilot.model.reports.evidence import ClusterEvidence
-from etcdpilot.model.reports.peers import OpenConnections
 from etcdpilot.model.spec.containers import Engine
 from etcdpilot.model.spec.embedded_etcd import K0s, K3s
 from etcdpilot.model.state.member_state import Port, Signs

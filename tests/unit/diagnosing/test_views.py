@@ -10,9 +10,8 @@ from pathlib import Path
 import pytest
 
 from etcdpilot.diagnosing.rules import diagnose
-from etcdpilot.diagnosing.views.findings import views_of
+from etcdpilot.diagnosing.views.findings import checked_together, views_of
 from etcdpilot.diagnosing.views.member import Mistake
-from etcdpilot.diagnosing.views.together import checked_together
 from etcdpilot.hosts.scripts.script_output import Answers
 from etcdpilot.lint.texts import Document
 from etcdpilot.model.edits import Rejoin

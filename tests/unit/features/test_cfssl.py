@@ -13,17 +13,17 @@ from cryptography import x509
 from cryptography.hazmat.primitives import serialization
 
 from etcdpilot.features.cfssl.certinfo import bundle, bundle_pem, certificate_info, signer_info
-from etcdpilot.features.cfssl.defaults import print_defaults
+from etcdpilot.features.cfssl.command import example_text
 from etcdpilot.features.cfssl.documents import go_duration
 from etcdpilot.features.cfssl.errors import CfsslError
 from etcdpilot.features.cfssl.issuance import (
+    Output,
     generate,
     init_authority,
     load_signer,
     renew_authority,
     sign,
 )
-from etcdpilot.features.cfssl.output import Output
 from etcdpilot.model.errors import SpecError
 from etcdpilot.model.spec.certificates import KeyUsage
 from etcdpilot.pki.certificate_parser import (
@@ -502,11 +502,11 @@ def test_a_bundle_needs_the_issuing_ca_and_the_matching_key(ca: Output):
 
 
 def test_the_printed_defaults_are_valid_json():
-    lines = print_defaults("csr").splitlines()
+    lines = example_text("csr").splitlines()
     assert next(line for line in lines if "CN" in line) == '    "CN": "example.net",'
-    assert json.loads(print_defaults("config"))["signing"]["profiles"].keys() == {"www", "client"}
+    assert json.loads(example_text("config"))["signing"]["profiles"].keys() == {"www", "client"}
     with pytest.raises(SpecError, match="nope"):
-        print_defaults("nope")
+        example_text("nope")
 
 
 @pytest.mark.parametrize(

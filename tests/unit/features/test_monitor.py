@@ -22,8 +22,7 @@ from etcdpilot.etcd.endpoints import Endpoint
 from etcdpilot.features.monitor import client_certificate
 from etcdpilot.features.monitor.collector import DataDifference, with_findings_of_hosts
 from etcdpilot.features.monitor.dashboard import dashboard_document
-from etcdpilot.features.monitor.discovery import targets_of_members
-from etcdpilot.features.monitor.exporter import Latest
+from etcdpilot.features.monitor.exporter import Latest, targets_of_members
 from etcdpilot.features.monitor.metrics import (
     ClusterLook,
     KnownBackups,
@@ -31,12 +30,14 @@ from etcdpilot.features.monitor.metrics import (
     of_certificates,
 )
 from etcdpilot.features.monitor.rules import rules_document
-from etcdpilot.features.monitor.scrape_config import ClientFiles, as_yaml, scrape_document
-from etcdpilot.features.monitor.targets import (
+from etcdpilot.features.monitor.scrape_config import (
+    ClientFiles,
     MonitoredCluster,
     Target,
+    as_yaml,
     of_cluster_file,
     of_external_cluster,
+    scrape_document,
 )
 from etcdpilot.model.codes.codes import EXPLANATIONS
 from etcdpilot.model.errors import SpecError

@@ -8,7 +8,7 @@ import pytest
 
 import etcdpilot
 from etcdpilot.backups.providers import PROVIDERS
-from etcdpilot.features.confd import commands
+from etcdpilot.features.confd import resource_update
 from etcdpilot.files import environment
 from etcdpilot.hosts.consumer_host import RUN_LINE, ThisMachine
 from etcdpilot.hosts.local import member_environment
@@ -108,5 +108,5 @@ def test_a_download_keeps_only_the_login_of_its_proxy(secrets):
 async def test_commands_of_the_user_lose_only_our_passphrases(secrets):
     line = "env | grep =.*marked"
     of_consumer = await ThisMachine("here").run("reloading", RUN_LINE, line)
-    for printed in ((await commands.run(line, 60)).output, of_consumer.decode()):
+    for printed in ((await resource_update.run_command(line, 60)).output, of_consumer.decode()):
         assert dict(each.split("=", 1) for each in printed.splitlines()) == OF_USER

@@ -41,10 +41,10 @@ TEMPORARY_FILES_CACHES_AND_LOCKS = (
 KNOWN_CALLS = {
     "applying/client_files.py": 1,
     "backups/directory.py": 4,
-    "features/confd/staged_file.py": 2,
+    "features/confd/resource_update.py": 2,
     "files/atomic_writes.py": 2,
     "files/secret_files.py": 1,
-    "hosts/connection/host_keys.py": 1,
+    "hosts/connection/login.py": 1,
     "hosts/local.py": 1,
     "libs/durable_files.py": 2,
     "libs/snapshot/writer.py": 1,

@@ -37,9 +37,9 @@ NOT_OF_USERS = (
     "catalog/entry.py",
     "cli/pki/request.py",
     "clusterfile/cache.py",
-    "etcd/transport/authorities.py",
+    "etcd/transport/tls_context.py",
     "features/confd/templates/world.py",
-    "features/confd/staged_file.py",
+    "features/confd/resource_update.py",
     "features/dashboard/access.py",
     "files/scripts.py",
     "model/etcd/metrics.py",
@@ -52,7 +52,7 @@ NOT_OF_USERS = (
     "state/lease.py",
     "state/runs.py",
     "state/schedules.py",
-    "state/set_aside.py",
+    "state/last_copy.py",
     "state/store.py",
     "state/upkeep.py",
     "workflows/context/cluster_file.py",
@@ -79,7 +79,7 @@ def other_ways_to_read(tree: ast.AST):
 
 
 def test_nothing_but_the_readers_reads_a_file_of_the_user():
-    """Use `files.user_files` or `files.pem_files`, or add the file to NOT_OF_USERS."""
+    """Use `files.user_files`, or add the file to NOT_OF_USERS."""
     found = [
         f"{name}: {call}"
         for path in PACKAGE.rglob("*.py")

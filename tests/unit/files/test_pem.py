@@ -8,7 +8,7 @@ import pytest
 from cryptography.hazmat.primitives import serialization
 from cryptography.hazmat.primitives.serialization import pkcs7, pkcs12
 
-from etcdpilot.files.pem_files import clean_pem
+from etcdpilot.files.user_files import clean_pem
 from etcdpilot.libs import pem
 from etcdpilot.libs.pem_text import PemError, is_plain_key, plain_certificates
 from etcdpilot.model.errors import SpecError

@@ -15,8 +15,8 @@ import pytest
 
 from etcdpilot.clusterfile.load import load
 from etcdpilot.clusterfile.write import init_file
-from etcdpilot.hosts.connection.connection_errors import unreachable
 from etcdpilot.hosts.connection.login import SshLogin, connected
+from etcdpilot.hosts.connection.login_failures import unreachable
 from etcdpilot.hosts.connection.ssh_config import SshSettings
 from etcdpilot.hosts.scripts.write import MAKE_USER
 from etcdpilot.hosts.setup import look

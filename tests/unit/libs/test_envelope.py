@@ -12,8 +12,7 @@ import pytest
 from cryptography.hazmat.primitives import serialization as pem
 from cryptography.hazmat.primitives.asymmetric import ec, ed25519, rsa
 
-from etcdpilot.backups.keyring import KEY_FILES, Keyring, read_identities
-from etcdpilot.backups.signatures import authenticity_of
+from etcdpilot.backups.keyring import KEY_FILES, Keyring, authenticity_of, read_identities
 from etcdpilot.files import write_behind
 from etcdpilot.libs.envelope.keys import identities_in, new_identity, plain_recipient, public_key_of
 from etcdpilot.libs.envelope.signatures import is_signed_by, new_signing_key, sign

@@ -13,7 +13,8 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from etcdpilot.libs.key_value import KeyValue
-from etcdpilot.libs.kubernetes import read_stored, without_secrets, words
+from etcdpilot.libs.kubernetes import decode as words
+from etcdpilot.libs.kubernetes import read_stored, without_secrets
 from etcdpilot.libs.kubernetes.cbor import SELF_DESCRIBED
 from etcdpilot.libs.kubernetes.damage import MOST, DamageSearch
 from etcdpilot.libs.kubernetes.decode import decode

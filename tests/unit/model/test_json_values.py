@@ -13,8 +13,8 @@ from etcdpilot.model.member_refs import plain_name, retired
 from etcdpilot.model.plans.plans import Plan, PlannedStep
 from etcdpilot.model.plans.saved_plans import plan_from_document, plan_to_document
 from etcdpilot.model.selection import Selection
-from etcdpilot.model.state.lost_hosts import LostHost
 from etcdpilot.model.state.membership import Membership, Quorum
+from etcdpilot.model.state.recorded_state import LostHost
 from etcdpilot.model.state.restore_record import GivenUpCopy
 from etcdpilot.model.steps.correction_steps import CorrectMembers
 from etcdpilot.model.steps.steps import StartMembers

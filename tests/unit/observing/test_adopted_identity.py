@@ -16,14 +16,14 @@ from etcdpilot.model.reports.starts import Damage, DataReport, StartEvidence, St
 from etcdpilot.model.spec.logins import HostArgument
 from etcdpilot.model.state.installed import InstalledMember
 from etcdpilot.observing.installed.adoptable_members import question_of
-from etcdpilot.observing.starts.stored_members import logged_members
+from etcdpilot.observing.starts.wal_contents import logged_members
 from etcdpilot.planning.commands.adoption import (
     AdoptionCandidate,
     MissingHost,
+    advice_after,
     first_members,
     identify,
 )
-from etcdpilot.planning.commands.after_adoption import advice_after
 from tests.unit.observing.fake_machine import adoptable
 
 FIRST = ",".join(f"n{each}=http://10.0.0.{each}:2380" for each in (1, 2, 3))

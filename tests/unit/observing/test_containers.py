@@ -6,10 +6,9 @@ from copy import replace
 import pytest
 import yaml
 
-from etcdpilot.diagnosing.managers.unkept_data import moving, with_image
+from etcdpilot.diagnosing.managers.containers import moving, with_image
 from etcdpilot.diagnosing.rules import diagnose
-from etcdpilot.diagnosing.wording.option_edits import change_options
-from etcdpilot.diagnosing.wording.restart_steps import recreation
+from etcdpilot.diagnosing.wording.option_edits import change_options, recreation
 from etcdpilot.etcd.endpoints import Endpoint
 from etcdpilot.hosts.foreign.foreign_member import ForeignMember
 from etcdpilot.hosts.foreign.this_machine import LocalMachine
@@ -22,8 +21,8 @@ from etcdpilot.model.reports.starts import ListedFile
 from etcdpilot.model.spec.certificates import Purpose
 from etcdpilot.model.state.installed import FileRole, HostInspection, StartFile
 from etcdpilot.observing.certificates.external_certificates import look_at_external_certificates
-from etcdpilot.observing.installed.container_views import with_container, with_inner_view
 from etcdpilot.observing.installed.containers import find_containers
+from etcdpilot.observing.installed.host_views import with_container, with_inner_view
 from etcdpilot.observing.installed.own_machine import members_at, one_of_each_cluster
 from etcdpilot.observing.probes.served_certificates import port_at
 from etcdpilot.observing.starts.container_endings import container_crash

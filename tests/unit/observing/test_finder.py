@@ -12,8 +12,7 @@ from etcdpilot.model.state.installed import FileRole, StartFile
 from etcdpilot.observing.installed.adoptable_members import foreign_start, members_in_force
 from etcdpilot.observing.installed.edited_members import after_edits
 from etcdpilot.observing.installed.finder import explain_empty_search, find_members, nothing_found
-from etcdpilot.observing.installed.last_starts import parse_last_start
-from etcdpilot.observing.installed.launches import Launch
+from etcdpilot.observing.installed.launches import Launch, parse_last_start
 from etcdpilot.observing.installed.own_machine import is_of_stranger
 from etcdpilot.observing.installed.unmanaged import is_main_process
 from etcdpilot.observing.installed.wrappers import unwrap

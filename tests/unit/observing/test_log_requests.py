@@ -3,7 +3,7 @@
 import pytest
 
 from etcdpilot.libs.messages import MESSAGES
-from etcdpilot.observing.starts.log_requests import ends_with_keys, is_write, writes_in
+from etcdpilot.observing.starts.wal_contents import ends_with_keys, is_write, writes_in
 
 
 def request(**fields):

@@ -7,7 +7,7 @@ import pytest
 
 from etcdpilot.diagnosing.member_views import member_views
 from etcdpilot.libs.identifiers import cluster_id
-from etcdpilot.model.etcd.learners import RaftRoles, remembering_voters
+from etcdpilot.model.etcd.capabilities import RaftRoles, remembering_voters
 from etcdpilot.model.repair_picture import Seat
 from etcdpilot.observing.members import raft_roles
 from etcdpilot.observing.members.raft_roles import doubtful_voters, learners_in_outage

@@ -16,8 +16,7 @@ from etcdpilot.model.knowledge import Absent
 from etcdpilot.model.spec.certificates import AuthoritySpec
 from etcdpilot.model.spec.cluster import CertificateFiles, ClusterSpec, TlsSpec
 from etcdpilot.model.spec.files import LeafCertificate, ProvidedFile
-from etcdpilot.model.spec.given import GivenFiles, GivenObservation
-from etcdpilot.model.spec.issuers import given_issuer
+from etcdpilot.model.spec.issuers import GivenFiles, GivenObservation, given_issuer
 from etcdpilot.model.state.observation import (
     DataObservation,
     HostObservation,

@@ -12,7 +12,7 @@ import pytest
 from etcdpilot.clusterfile.settings import settings_of
 from etcdpilot.model.spec.cluster import FileText
 from etcdpilot.model.state.generations import AppliedFile, Authorship, Generation
-from etcdpilot.planning.checks.applied_files import (
+from etcdpilot.planning.checks.outdated import (
     MOST_CHANGES,
     after_applying,
     edit_lines,

@@ -10,7 +10,7 @@ from etcdpilot.applying import chart_migration
 from etcdpilot.kube.errors import KubeForbidden
 from etcdpilot.model.errors import HostFailed
 from etcdpilot.model.state.old_chart import KEEP_NAMES
-from etcdpilot.model.steps.move_in_steps import TryAlias
+from etcdpilot.model.steps.adoption_steps import TryAlias
 from etcdpilot.observing.pods.old_charts import look_at_chart
 from etcdpilot.workflows.context.cluster_file import interpret
 from lab.hosts.installations import charts

@@ -21,8 +21,7 @@ from etcdpilot.model.spec.consumers import (
     Program,
 )
 from etcdpilot.model.spec.files import FileObservation
-from etcdpilot.model.spec.given import GivenObservation, GivenPair
-from etcdpilot.model.spec.issuers import installed_issuer
+from etcdpilot.model.spec.issuers import GivenObservation, GivenPair, installed_issuer
 from etcdpilot.model.steps.consumer_steps import PauseFailover, ResumeFailover, UpdateConsumer
 from etcdpilot.model.steps.user_steps import EnableAuthentication
 from etcdpilot.planning.commands.apply import plan

@@ -16,9 +16,9 @@ from etcdpilot.model.etcd.versions import Version
 from etcdpilot.model.knowledge import Absent, Known
 from etcdpilot.model.plans.plans import Plan
 from etcdpilot.model.spec.cluster import TlsMode
-from etcdpilot.model.state.last_run import LastRun
 from etcdpilot.model.state.membership import MemberState
 from etcdpilot.model.state.observation import HostObservation, Marker, Observation
+from etcdpilot.model.state.recorded_state import LastRun
 from etcdpilot.model.steps.steps import DisableService, MoveDataAside
 from etcdpilot.planning.commands.apply import plan
 from etcdpilot.planning.commands.recover_quorum import majority_refusal

@@ -15,7 +15,7 @@ from etcdpilot.model.spec.consumers import KubeadmConfig
 from etcdpilot.model.state.membership import MemberState
 from etcdpilot.model.state.nodes import CONTROL_PLANE
 from etcdpilot.model.state.restore_record import Former, Programs, Restore, RestoreSource
-from etcdpilot.model.steps.node_steps import RenewOnNodes, StartControlPlane, StopControlPlane
+from etcdpilot.model.steps.adoption_steps import RenewOnNodes, StartControlPlane, StopControlPlane
 from etcdpilot.model.steps.steps import DisableService, MoveDataAside, StartMembers, StopMembers
 from etcdpilot.pki.authority import issue, prolonged
 from etcdpilot.pki.certificate_parser import chain

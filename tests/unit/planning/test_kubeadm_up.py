@@ -11,7 +11,7 @@ import pytest
 from etcdpilot.model.errors import Refused
 from etcdpilot.model.state.membership import Membership, MemberState
 from etcdpilot.model.state.nodes import CONTROL_PLANE
-from etcdpilot.model.steps.node_steps import StartControlPlane
+from etcdpilot.model.steps.adoption_steps import StartControlPlane
 from etcdpilot.model.steps.steps import StopAndDisable
 from etcdpilot.planning.checks.general_checks import plan_of
 from etcdpilot.planning.commands.up import start_plan

@@ -5,8 +5,13 @@ from copy import replace
 import pytest
 
 from etcdpilot.model.plans import patroni_order as order
-from etcdpilot.model.state.consumer_restarts import HeldPatroni
-from etcdpilot.model.state.patroni import PatroniCluster, PatroniKeys, PatroniNode, UnreadHost
+from etcdpilot.model.state.consumer_restarts import (
+    HeldPatroni,
+    PatroniCluster,
+    PatroniKeys,
+    PatroniNode,
+    UnreadHost,
+)
 from etcdpilot.observing.installed.patroni_nodes import clusters_of, parse_node
 from tests.unit.applying.sample_patroni import PATRONI
 

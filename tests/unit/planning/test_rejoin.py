@@ -5,11 +5,11 @@ from copy import replace
 import pytest
 
 from etcdpilot.model.knowledge import Absent
-from etcdpilot.model.steps.member_steps import RemoveMember
-from etcdpilot.model.steps.rejoin_steps import (
+from etcdpilot.model.steps.member_steps import (
     AddEmptyMember,
     AwaitVote,
     EmptyVolume,
+    RemoveMember,
     StartEmptyMember,
 )
 from etcdpilot.model.steps.step_facts import DataEffect, affected

@@ -23,10 +23,9 @@ from etcdpilot.model.knowledge import Unknown
 from etcdpilot.model.member_refs import earlier
 from etcdpilot.model.spec.cluster import Automatic, Directory, TlsMode
 from etcdpilot.model.spec.files import Text
-from etcdpilot.model.state.last_run import LastRun
 from etcdpilot.model.state.membership import Membership
 from etcdpilot.model.state.observation import EtcdObservation, Marker, Observation
-from etcdpilot.model.state.recorded_state import RecordedState
+from etcdpilot.model.state.recorded_state import LastRun, RecordedState
 from etcdpilot.model.steps.release_steps import CheckStoredMembership
 from etcdpilot.model.steps.steps import InstallBinaries, SaveSnapshot, StartMembers
 from etcdpilot.planning.checks.last_runs import files_as_they_were

@@ -14,7 +14,7 @@ import click
 
 import etcdpilot
 from etcdpilot.catalog.entry import all_entries
-from etcdpilot.catalog.programs import programs
+from etcdpilot.catalog.fitted_advice import programs
 from etcdpilot.cli.main import main
 from etcdpilot.model.advice import Command, Remedy, ShellSyntax
 from etcdpilot.model.codes.codes import EXPLANATIONS

@@ -222,7 +222,7 @@ def test_only_plan_of_makes_a_plan_or_decides_on_its_steps():
             making.add(Path(file).name)
         if called == "replace" and any(each.arg == "steps" for each in call.keywords):
             changing.add(Path(file).name)
-    assert making == {"general_checks.py", "stored_plan.py"}
+    assert making == {"general_checks.py", "saved_plans.py"}
     assert changing == {"general_checks.py", "saved_plans.py", "guard_files.py"}
 
 

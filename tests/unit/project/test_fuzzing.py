@@ -12,7 +12,7 @@ from etcdpilot.lint.fragments import Fragment, FragmentKind
 from etcdpilot.lint.shell import commands_in
 from etcdpilot.lint.texts import Document
 from etcdpilot.lint.units import command_words, read_unit, variables_in
-from etcdpilot.rendering.env_file import env_quoted
+from etcdpilot.rendering.unit import env_quoted
 from etcdpilot.rendering.unit_quoting import quoted
 from lab.generators.fuzz.targets import TARGETS
 from lab.support.extent import examples

@@ -9,7 +9,7 @@ from collections.abc import Iterator
 import pytest
 
 from etcdpilot.catalog.entry import all_entries
-from etcdpilot.catalog.programs import programs
+from etcdpilot.catalog.fitted_advice import programs
 from etcdpilot.model.advice import Remedy
 from tests.unit.project.command_parser import modules
 
@@ -35,8 +35,7 @@ EXEMPT = {
         "cli/destroy.py": "mv",
         "diagnosing/client_side/client_paths.py": "on the primary first",
         "diagnosing/managers/kubeadm_nodes.py": "mv {} {}/",
-        "diagnosing/managers/moved_nodes.py": "mv --backup",
-        "model/reports/disk_fillers.py": "rm -r",
+        "model/reports/disk_room.py": "rm -r",
         "model/spec/managers.py": "delete node",
         "observing/certificates/consumer_checks.py": "Add the CA",
         "planning/converge/membership.py": "old names in the cluster file",
@@ -45,6 +44,9 @@ EXEMPT = {
         "workflows/context/state_places.py": "mv",
         "workflows/doctor/timers.py": "systemctl disable",
         "workflows/members/chart_migration.py": "Rename it.",
+    },
+    "It sets aside the files of a node that has a new address": {
+        "diagnosing/managers/kubeadm_nodes.py": "mv --backup",
     },
     "It names what one of our commands does": {
         "cli/main.py": "members",

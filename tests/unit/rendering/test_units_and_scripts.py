@@ -15,12 +15,10 @@ from etcdpilot.model.spec.cluster import HostKind, ServiceStyle
 from etcdpilot.model.spec.files import Text
 from etcdpilot.model.state.observation import Marker
 from etcdpilot.platforms.member_files import member_files
-from etcdpilot.rendering.env_file import env_file
 from etcdpilot.rendering.local_script import local_script
 from etcdpilot.rendering.marker import marker_text, read_marker, wal_identity
 from etcdpilot.rendering.options import member_options, split
-from etcdpilot.rendering.sandbox import sandbox
-from etcdpilot.rendering.unit import unit
+from etcdpilot.rendering.unit import env_file, sandbox, unit
 from etcdpilot.rendering.unit_quoting import command_word
 from tests.unit.clusters import PATHS, SERVICE, UNFORMED, cluster, initial, member
 

@@ -24,9 +24,9 @@ from etcdpilot.planning.commands.open_operations import (
     operation_refusals,
     second_exit,
 )
+from etcdpilot.state.consumer_restarts import note_resumed, paused_programs
 from etcdpilot.state.directory import StateFolder
 from etcdpilot.state.lock import locked
-from etcdpilot.state.paused import note_resumed, paused_programs
 from etcdpilot.state.records import IDENTITY, Identity
 from etcdpilot.state.restores import begun, last_restore, note_restore
 from etcdpilot.state.rotation import ended_rotation, note_rotation

@@ -4,8 +4,7 @@ from datetime import timedelta
 
 import pytest
 
-from etcdpilot.clusterfile.adopted import adopted_file
-from etcdpilot.clusterfile.adopted_units import sort_settings
+from etcdpilot.clusterfile.adopted import adopted_file, sort_settings
 from etcdpilot.clusterfile.edit import add_member
 from etcdpilot.clusterfile.load import load
 from etcdpilot.model.spec.certificates import AuthoritySpec, CertificateSpec, Purpose

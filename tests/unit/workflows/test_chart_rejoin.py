@@ -21,7 +21,7 @@ from etcdpilot.model.errors import StalePlanError
 from etcdpilot.model.etcd.answers import MemberEntry
 from etcdpilot.model.reports.starts import LogSource, MemberLocation
 from etcdpilot.model.state.membership import Membership, MemberState
-from etcdpilot.model.steps.rejoin_steps import AddEmptyMember, EmptyVolume
+from etcdpilot.model.steps.member_steps import AddEmptyMember, EmptyVolume
 from etcdpilot.planning.converge.rejoin import rejoin_steps
 from etcdpilot.planning.repair.volumes import VolumeJoiner
 from etcdpilot.workflows.repair.foreign.pods import PodVolume

@@ -10,7 +10,7 @@ import yaml
 from etcdpilot.hosts.secret_host import rollout_lack
 from etcdpilot.model.errors import SpecError
 from etcdpilot.model.spec.consumers import Program
-from etcdpilot.workflows.clients.helm_values import values_for
+from etcdpilot.workflows.clients.client_settings import values_for
 from etcdpilot.workflows.context.cluster import Cluster
 from etcdpilot.workflows.context.cluster_file import interpret
 

@@ -94,7 +94,7 @@ def cluster(file, monkeypatch):
 
     monkeypatch.setattr("etcdpilot.workflows.change.execute.read_and_edit", intercept)
     monkeypatch.setattr("etcdpilot.cli.member.require_records", lambda *_: None)
-    monkeypatch.setattr("etcdpilot.workflows.members.v2_store.read_export", lambda _: frozenset())
+    monkeypatch.setattr("etcdpilot.workflows.members.upgrade.read_export", lambda _: frozenset())
     monkeypatch.chdir(file.parent)
     text = set_version(file.read_text(), "3.5.37")
     file.write_text(set_option(text, "enable-v2", "true"))

@@ -20,16 +20,16 @@ from etcdpilot.model.errors import Busy, Refused, SpecError, StalePlanError
 from etcdpilot.model.json_values import from_json, to_json
 from etcdpilot.model.member_refs import retired
 from etcdpilot.model.plans.plans import Plan, Refusal
-from etcdpilot.model.reports.health import Proof, ProofOf
+from etcdpilot.model.reports.health_answers import Proof, ProofOf
 from etcdpilot.model.reports.maintenance import Outcome, Task, TaskResult, Trouble, UpkeepRecord
 from etcdpilot.model.spec.backups import BackupSpec
 from etcdpilot.model.spec.cluster import HostKind
-from etcdpilot.model.spec.notices import NotifySpec
 from etcdpilot.model.spec.upkeep_policy import (
     Action,
     AutomaticChange,
     ChangeHistory,
     MadeChange,
+    NotifySpec,
     TimeWindow,
     UpkeepPolicy,
 )

@@ -19,13 +19,21 @@ from etcdpilot.model.errors import Refused, SpecError
 from etcdpilot.model.reports.maintenance import Outcome, Task, TaskResult, Trouble, UpkeepRecord
 from etcdpilot.model.reports.problems import ProblemList
 from etcdpilot.model.selection import Selection
-from etcdpilot.model.spec.notices import Event, Notice, NotifySpec, SentNotices
-from etcdpilot.model.spec.upkeep_policy import Action, AutomaticChange, Proposal, UpkeepPolicy
+from etcdpilot.model.spec.upkeep_policy import (
+    Action,
+    AutomaticChange,
+    Event,
+    Notice,
+    NotifySpec,
+    Proposal,
+    SentNotices,
+    UpkeepPolicy,
+)
 from etcdpilot.planning.commands.notices import new_notices
 from etcdpilot.state.directory import StateFolder
 from etcdpilot.state.upkeep import NOTICES, TASKS
 from etcdpilot.workflows.upkeep.maintenance import result_of
-from etcdpilot.workflows.upkeep.notifications import notify
+from etcdpilot.workflows.upkeep.sender import notify
 
 NOW = datetime(2026, 3, 2, tzinfo=UTC)
 FULL = Trouble("backup", "The disk is full.", "0 bytes are free.", "Free space on it.")

@@ -17,11 +17,10 @@ from etcdpilot.model.reports.maintenance import (
     UpkeepRecord,
 )
 from etcdpilot.model.reports.problems import AcceptedWarning, ProblemList
-from etcdpilot.model.spec.notices import SentNotices
-from etcdpilot.model.spec.upkeep_policy import Action, AutomaticChange, Proposal
+from etcdpilot.model.spec.upkeep_policy import Action, AutomaticChange, Proposal, SentNotices
 from etcdpilot.planning.commands.notices import KEPT_WORDINGS, new_notices, still_known
 from etcdpilot.state.migrate import UPKEEP, present_note
-from etcdpilot.state.places import RecordPlaces
+from etcdpilot.state.store import RecordPlaces
 
 START, DAY = datetime(2026, 3, 2, tzinfo=UTC), timedelta(days=1)
 FULL = Trouble("backup", "The store cannot be written.", "Only 3 MiB are free in /b/tmpabc.")

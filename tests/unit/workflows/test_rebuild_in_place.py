@@ -10,11 +10,11 @@ import pytest
 from etcdpilot.console.repair.report import report_text
 from etcdpilot.hosts.data_directory.member_data import MemberData
 from etcdpilot.hosts.foreign.this_machine import LocalMachine
-from etcdpilot.libs.snapshot.table_values import StoredMember
+from etcdpilot.libs.snapshot.tables import StoredMember
 from etcdpilot.model.errors import Busy, ClusterFailed, HostFailed
 from etcdpilot.model.reports.starts import MemberLocation
 from etcdpilot.model.state.installed import LogSource
-from etcdpilot.model.state.written_cluster import WrittenCluster
+from etcdpilot.model.state.rebuild_record import WrittenCluster
 from etcdpilot.model.steps.steps import RestartMember
 from etcdpilot.workflows.change.machine_locks import volumes_locked
 from etcdpilot.workflows.repair.rebuild.new_cluster import entry_of

@@ -25,10 +25,10 @@ from etcdpilot.model.advice import Remedy
 from etcdpilot.model.errors import HostFailed, Refused
 from etcdpilot.model.next_step import Repair
 from etcdpilot.model.reports.copies import NO_COPIES
-from etcdpilot.model.reports.disk_fillers import PRUNE
+from etcdpilot.model.reports.disk_room import PRUNE
 from etcdpilot.model.reports.starts import LogSource, MemberLocation
+from etcdpilot.model.state.rebuild_record import WrittenCluster
 from etcdpilot.model.state.restore_record import Programs
-from etcdpilot.model.state.written_cluster import WrittenCluster
 from etcdpilot.model.steps.restore_steps import BlockStarts
 from etcdpilot.planning.commands.rebuild import unfinished_stamp
 from etcdpilot.planning.repair.faults import INTERRUPTED

@@ -21,7 +21,7 @@ from etcdpilot.backups.keyring import Keyring
 from etcdpilot.cli.backup.drill import record_success
 from etcdpilot.diagnosing.database.returned import returned_members
 from etcdpilot.libs.key_value import KeyValue
-from etcdpilot.libs.snapshot.table_values import StoredLease
+from etcdpilot.libs.snapshot.tables import StoredLease
 from etcdpilot.model.errors import ClusterFailed
 from etcdpilot.model.etcd.versions import Version
 from etcdpilot.model.knowledge import Known, Unknown
@@ -37,6 +37,7 @@ from etcdpilot.model.reports.survivors import (
 from etcdpilot.model.spec.cluster import ClusterSpec
 from etcdpilot.model.staged_data import NewMemberData
 from etcdpilot.model.state.membership import MemberState
+from etcdpilot.model.state.observation import ReturnedMember
 from etcdpilot.model.state.old_logs import LogEnd
 from etcdpilot.model.state.restore_record import (
     Programs,
@@ -44,7 +45,6 @@ from etcdpilot.model.state.restore_record import (
     RestoreSource,
     can_bump,
 )
-from etcdpilot.model.state.returned import ReturnedMember
 from etcdpilot.model.steps.restore_steps import (
     KeepDeletedFiles,
     PrepareData,

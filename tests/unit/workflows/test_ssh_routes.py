@@ -21,9 +21,9 @@ from etcdpilot.model.spec.certificates import AuthoritySpec, CertificateSpec
 from etcdpilot.model.spec.containers import Engine
 from etcdpilot.model.spec.managers import PLAIN
 from etcdpilot.model.state.installed import InstalledMember, LogSource
-from etcdpilot.observing.installed import host_addresses
+from etcdpilot.observing.installed import routes
 from etcdpilot.observing.installed.containers import port_bindings
-from etcdpilot.observing.installed.host_addresses import HostAddresses
+from etcdpilot.observing.installed.routes import HostAddresses
 from etcdpilot.pki.authority import issue, make_authority
 from etcdpilot.workflows.clients.etcdctl import tunnelled_url
 from etcdpilot.workflows.context.host_credentials import common_credentials, with_exceptions
@@ -43,9 +43,9 @@ MACHINE = LocalMachine()
 
 @pytest.fixture(autouse=True)
 def network(monkeypatch):
-    for module in (host_addresses, route_hints):
+    for module in (routes, route_hints):
         monkeypatch.setattr(module, "resolve", lambda host: [NAMES.get(host, host)])
-    monkeypatch.setattr(host_addresses, "is_here", lambda host: host in (CONTROLLER, BRIDGE))
+    monkeypatch.setattr(routes, "is_here", lambda host: host in (CONTROLLER, BRIDGE))
 
 
 def member(url, manager=PLAIN):

@@ -9,7 +9,7 @@ from types import SimpleNamespace
 from etcdpilot.applying.hung_members import ACTIVITY
 from etcdpilot.drivers.log_readers import READ_JOURNAL, RECENT_JOURNAL
 from etcdpilot.drivers.systemd import SIZE
-from etcdpilot.hosts.connection.connection_errors import unreachable
+from etcdpilot.hosts.connection.login_failures import unreachable
 from etcdpilot.hosts.connection.shell import lock_lost_on
 from etcdpilot.hosts.data_directory import data_files, v2_store
 from etcdpilot.hosts.data_directory.data_start import DATA_START
@@ -17,12 +17,11 @@ from etcdpilot.hosts.data_directory.own_data import OWN_PLACES
 from etcdpilot.hosts.foreign.remote_machine import SEND
 from etcdpilot.hosts.interface import HostFacts
 from etcdpilot.hosts.lock import STALE_SECONDS, lock_state
-from etcdpilot.hosts.scripts import snapshot_folder
+from etcdpilot.hosts.scripts import snapshots
 from etcdpilot.hosts.scripts.failed_start_scripts import EXAMINE, GLANCE, READ_BLOCKS, READ_LOG
 from etcdpilot.hosts.scripts.script_output import END
 from etcdpilot.hosts.scripts.write import KEEP_ORIGINALS, REPLACED_UNIT_FILES
-from etcdpilot.hosts.setup.conditions import CONDITIONS
-from etcdpilot.hosts.setup.measurements import FIREWALL, LISTEN
+from etcdpilot.hosts.setup.measurements import CONDITIONS, FIREWALL, LISTEN
 from etcdpilot.hosts.setup.service_trial import TRY_SERVICE
 from etcdpilot.hosts.setup.stand_in import IN_PLACE_OF_UNIT
 from etcdpilot.libs.identifiers import cluster_id
@@ -32,7 +31,7 @@ from etcdpilot.model.knowledge import Known, Unknown
 from etcdpilot.model.reports.starts import DataReport, StartEvidence
 from etcdpilot.model.spec.files import FileObservation
 from etcdpilot.model.state import observation
-from etcdpilot.observing.certificates.key_modes import KEY_MODES
+from etcdpilot.observing.certificates.external_certificates import KEY_MODES
 from etcdpilot.observing.installed.adoptable_members import ASK_RELEASE, OF_OTHERS
 from etcdpilot.observing.probes.from_hosts import KNOCK
 from etcdpilot.observing.probes.port_access import SOCKETS
@@ -130,9 +129,9 @@ class MemoryHost:
         if script == data_files.SNAPSHOTS:
             files = (x for x in self.machine.files.items() if x[0].startswith(f"{arguments[0]}/"))
             return "".join(f"size\0{len(x.content)}\0path\0{at}\0" for at, x in files).encode()
-        if script == snapshot_folder.SURVEY:
+        if script == snapshots.SURVEY:
             return survey_of(self.machine, *arguments)
-        if script == snapshot_folder.DIGESTS:
+        if script == snapshots.DIGESTS:
             there = (path for path in arguments if path in self.machine.files)
             return disk.said(*((path, digest_of(self.machine.read(path))) for path in there))
         if script in disk.WRITING:

@@ -16,7 +16,7 @@ from typing import Any
 
 from etcdpilot.libs.gotemplate import ExecutionError, Limits, ParseError, Template
 from etcdpilot.libs.gotemplate.values import from_bytes, to_bytes
-from etcdpilot.releases.modules import COMPILER_OPTIONS
+from etcdpilot.releases.automatic import COMPILER_OPTIONS
 from lab.support.oracle.gotemplate.world import FUNCTIONS, from_json
 
 

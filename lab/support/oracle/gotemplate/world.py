@@ -10,8 +10,7 @@ from typing import Any
 
 from etcdpilot.features.confd.templates.functions import confd_functions
 from etcdpilot.features.confd.templates.gotime import format_time
-from etcdpilot.features.confd.templates.paths import glob
-from etcdpilot.features.confd.templates.tree import KeyTree
+from etcdpilot.features.confd.templates.tree import KeyTree, glob
 from etcdpilot.features.confd.templates.world import TemplateEnvironment
 from etcdpilot.libs.gotemplate import FunctionError, function
 from etcdpilot.libs.gotemplate import kinds as k

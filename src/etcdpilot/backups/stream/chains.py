@@ -28,19 +28,18 @@ from etcdpilot.backups.interface import (
     StorePair,
     files_in,
 )
-from etcdpilot.backups.lineage import Attribution
-from etcdpilot.backups.stream.protection import SegmentKeys
+from etcdpilot.backups.lineage import Attribution, Reach, Timelines
 from etcdpilot.backups.stream.segments import (
     NAME,
     BadSegment,
     ChainBase,
     Segment,
     SegmentHead,
+    SegmentKeys,
     folder_of_chains,
     parsed,
     segment_name,
 )
-from etcdpilot.backups.timelines import Reach, Timelines
 from etcdpilot.hosts.concurrency import cancel_all
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import NamedRefusal

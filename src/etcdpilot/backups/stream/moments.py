@@ -1,4 +1,7 @@
-"""Finds the revision and the base for a moment."""
+"""Finds the periods that can be restored, the newest data, and the revision and the base for a
+moment."""
+
+from __future__ import annotations
 
 from collections.abc import Sequence
 from copy import replace
@@ -6,21 +9,80 @@ from datetime import datetime, timedelta
 
 from msgspec import Struct
 
+from etcdpilot.backups.catalogue import StoredBackups
+from etcdpilot.backups.lineage import timeline_of
 from etcdpilot.backups.stream.chains import BrokenChain, Chain, Chains, Stretch, begins_anew
-from etcdpilot.backups.stream.newest import NewestData
-from etcdpilot.backups.stream.periods import periods_of
 from etcdpilot.backups.stream.segments import SegmentHead, TimeMark
 from etcdpilot.backups.verification import ABANDONED
+from etcdpilot.libs.snapshot.values import Manifest
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import SpecError
 from etcdpilot.model.moments import PastMoment
-from etcdpilot.model.reports.stream import Recording
+from etcdpilot.model.reports.stream import Recording, StreamGap
 from etcdpilot.model.units import plural, time_text
+
+Position = tuple[int, int]  # the number of restores before it, and the revision
+NOTHING: Position = (-1, 0)
 
 # While nothing changes, the recorder writes only twice a minute. So the newest segment of a running
 # recorder can be this old.
 NEARLY_RECORDED = timedelta(seconds=45)
 MOST_NAMED = 5  # periods in an error
+
+
+class NewestData(Struct, frozen=True):
+    """Holds the newest of each kind that is not known to be damaged. `is_at_end`: no damaged
+    segment follows `recorded`, so `--at latest` gives it."""
+
+    stored: StoredBackups
+    snapshot: Manifest | None
+    recorded: SegmentHead | None
+    is_at_end: bool
+
+    @classmethod
+    def of(cls, stored: StoredBackups, chains: Sequence[Chain]) -> NewestData:
+        snapshot = next((x for x in reversed(stored.own) if x.name not in stored.damage), None)
+        usable = [each.usable for chain in chains for each in chain.stretches if each.usable]
+        if not usable:
+            return cls(stored, snapshot, None, is_at_end=False)
+        end, chain = usable[-1], chains[-1]
+        is_last = (end.cluster_id, end.number) == (chain.cluster_id, chain.length)
+        return cls(stored, snapshot, end, is_last and not chain.lost_end)
+
+    @property
+    def saved_to(self) -> Position:
+        snapshot, tree = self.snapshot, self.stored.attribution.tree
+        return (tree.depth(timeline_of(snapshot)), snapshot.revision) if snapshot else NOTHING
+
+    @property
+    def recorded_to(self) -> Position:
+        end, tree = self.recorded, self.stored.attribution.tree
+        return (tree.depth(end.cluster_id), end.last) if end else NOTHING
+
+    @property
+    def snapshot_is_newer(self) -> bool:
+        return self.saved_to > self.recorded_to
+
+    @property
+    def recording_is_newer(self) -> bool:
+        return self.recorded_to > self.saved_to
+
+    @property
+    def snapshot_repeats_recording(self) -> bool:
+        """Tell whether `latest` has the last recorded keys, and the users of a later time."""
+        snapshot, end = self.snapshot, self.recorded
+        if not (snapshot and end and self.saved_to == self.recorded_to):
+            return False
+        is_usable = snapshot in self.stored.sound and snapshot.name == self.stored.latest
+        return is_usable and snapshot.taken_at > end.until
+
+    @property
+    def words(self) -> tuple[str, ...]:
+        """Return the arguments with which `restore` takes the newest data."""
+        is_forked = len(self.stored.attribution.heads) > 1  # the other side may have no recording
+        if self.recorded is None or not self.recording_is_newer or is_forked:
+            return ("latest",)
+        return ("--at", "latest") if self.is_at_end else ("--revision", str(self.recorded.last))
 
 
 class NotRecorded(SpecError):
@@ -204,3 +266,63 @@ def not_recorded(chains: Chains, found: Sequence[Chain], moment: PastMoment) -> 
             Command("backup list"),
         ),
     )
+
+
+class Period(Struct, frozen=True):
+    """Every revision from `first` to `last` can be restored. `gap`: the one before it."""
+
+    cluster_id: str
+    first: int
+    last: int
+    since: datetime
+    until: datetime
+    gap: StreamGap | None = None
+    abandoned: bool = False  # by a restore
+
+    @property
+    def first_second(self) -> datetime:
+        """The first whole one that `--at` finds."""
+        return self.since + timedelta(microseconds=-self.since.microsecond % 1_000_000)
+
+
+def periods_of(chains: Sequence[Chain]) -> list[Period]:
+    """From old to new."""
+    return [
+        replace(period, abandoned=chain.is_abandoned)
+        for chain in chains
+        for period in periods_in(chain)
+    ]
+
+
+def periods_in(chain: Chain) -> list[Period]:
+    periods: list[Period] = []
+    reached = 0  # the number of the last usable segment
+    for stretch in chain.stretches:
+        base, end, oldest = stretch.base, stretch.usable, chain.stretches[0]
+        if end is None:
+            continue
+        if periods and stretch.first.number == reached + 1 and not begins_anew(stretch.first):
+            periods[-1] = replace(periods[-1], last=end.last, until=end.until)
+        else:
+            last, until = oldest.base.revision, oldest.since
+            if periods:
+                last, until = periods[-1].last, periods[-1].until
+            why = base.after_gap or "a file of the chain is missing or damaged"
+            gap = StreamGap(last, base.revision, until, stretch.since, why)
+            cluster_id = chain.cluster_id.partition("-")[0]
+            period = Period(cluster_id, base.revision, end.last, stretch.since, end.until)
+            periods.append(period if stretch is oldest else replace(period, gap=gap))
+        reached = end.number
+    return periods
+
+
+def gaps_with(head: SegmentHead, chain: Chain | None) -> tuple[StreamGap, ...]:
+    """Those of the chain, and the one before `head`, which is about to begin a period."""
+    periods, base = periods_in(chain) if chain else [], head.base
+    last, until = base.revision, head.until
+    if periods:
+        last, until = periods[-1].last, periods[-1].until
+    elif chain and chain.stretches:
+        last, until = chain.stretches[0].base.revision, chain.stretches[0].since
+    new = StreamGap(last, base.revision, until, head.until, base.after_gap)
+    return (*(each.gap for each in periods if each.gap), new)

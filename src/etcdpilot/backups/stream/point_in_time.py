@@ -1,18 +1,23 @@
 """Makes the snapshot of a recorded moment from a base and its segments, and checks it against a
 hash of keys that etcd gave while it was recorded."""
 
+from __future__ import annotations
+
 import asyncio
 import tempfile
 import threading
 from collections.abc import AsyncIterator, Iterator
 from contextlib import aclosing, asynccontextmanager
+from copy import replace
 from dataclasses import dataclass, field
 from pathlib import Path
 from typing import BinaryIO
 
+from msgspec import Struct
+
 from etcdpilot.backups.interface import StorePair
 from etcdpilot.backups.plain_snapshot import BackupInput, private_file, reading
-from etcdpilot.backups.stream.chains import BrokenChain, Chains
+from etcdpilot.backups.stream.chains import BrokenChain, Chain, Chains
 from etcdpilot.backups.stream.moments import Located
 from etcdpilot.backups.stream.segments import COUNT, ChainBase, Segment, records_in, split_body
 from etcdpilot.backups.verification import judge, snapshot_named
@@ -20,12 +25,14 @@ from etcdpilot.files.scratch import unnamed_file
 from etcdpilot.libs.snapshot.bbolt import BoltFile
 from etcdpilot.libs.snapshot.continuation import ASSUMED_TTL, NOT_KNOWN, write_extended
 from etcdpilot.libs.snapshot.hashes import hash_of_keys
-from etcdpilot.libs.snapshot.mvcc import OutOfRange, live_count, read_revisions
-from etcdpilot.libs.snapshot.records import name_after
+from etcdpilot.libs.snapshot.mvcc import OutOfRange, live_count, read_revisions, records
+from etcdpilot.libs.snapshot.records import is_tombstone, key_of, key_value, name_after, revision_of
 from etcdpilot.libs.snapshot.values import Expected, KeysHash
 from etcdpilot.libs.snapshot.writer import Item
+from etcdpilot.libs.varint import signed
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import Refused
+from etcdpilot.model.etcd.answers import EventType, WatchEvent
 from etcdpilot.model.units import plural
 
 # How far beyond the moment a hash is searched for.
@@ -240,3 +247,52 @@ def unchecked(after: int, last: int) -> str:
     return (
         f"Revisions {after + 1} to {last} are complete, but not checked against a hash from etcd."
     )
+
+
+class RecordedHistory(Struct, frozen=True):
+    """`covered`: the first and last revision of each period that was searched.
+    `has_unsigned`: some were not, because they are not signed."""
+
+    events: tuple[WatchEvent, ...]
+    covered: tuple[tuple[int, int], ...]
+    has_unsigned: bool
+
+
+async def recorded_history(chains: Chains, chain: Chain, key: bytes, upto: int) -> RecordedHistory:
+    """Reads the base and the segments of each period, as far as revision `upto`."""
+    events: dict[int, WatchEvent] = {}
+    covered: list[tuple[int, int]] = []
+    has_unsigned = False
+
+    def note(name: bytes, value: bytes) -> None:
+        if key_of(value) == key:
+            revision, kv = revision_of(name)[0], key_value(value)
+            kind = EventType.DELETE if is_tombstone(name) else EventType.PUT
+            kv = replace(kv, mod_revision=revision, lease=signed(kv.lease))
+            events[revision] = WatchEvent(kind, kv)
+
+    for stretch in chain.stretches:
+        base, end = stretch.base, stretch.usable
+        if end is None or (covered and covered[-1][1] >= upto):
+            continue
+        if {stretch.first.name, stretch.last.name} & chains.unsigned:
+            has_unsigned = True
+            continue
+        if not covered or covered[-1][1] < base.revision:
+            async with verified_base(chains, Located(stretch, base.revision)) as snapshot:
+                with BoltFile.open(snapshot.path) as database:
+                    for record in records(database):
+                        note(*record)
+            covered.append((base.revision, base.revision))
+        async with aclosing(chains.in_order(chain.cluster_id, base.needs_from)) as segments:
+            async for segment in segments:
+                head = segment.head
+                if head.last > head.after:
+                    _, frames = split_body(chains.keys.unseal(segment.body, head.name))
+                    for record in records_in(frames) if key in frames else ():
+                        note(*record)
+                covered[-1] = (covered[-1][0], max(covered[-1][1], head.last))
+                if head.number >= end.number or head.last >= upto:
+                    break
+    ordered = tuple(events[each] for each in sorted(events))
+    return RecordedHistory(ordered, tuple(covered), has_unsigned)

@@ -16,9 +16,9 @@ from typing import Any
 from msgspec import Struct
 
 from etcdpilot.backups.interface import StorePair
+from etcdpilot.backups.keyring import authenticity_of
 from etcdpilot.backups.lineage import Lineage
 from etcdpilot.backups.member_comparison import hash_of_member
-from etcdpilot.backups.signatures import authenticity_of
 from etcdpilot.backups.source import ANSWER_SECONDS, choose_source
 from etcdpilot.backups.stream.chain_writer import (
     ChainWriter,
@@ -35,9 +35,14 @@ from etcdpilot.backups.stream.change_feed import (
     present,
     users_digest,
 )
-from etcdpilot.backups.stream.periods import gaps_with, periods_in
-from etcdpilot.backups.stream.protection import recipients_digest
-from etcdpilot.backups.stream.segments import ChainBase, SegmentHead, TimeMark, body_of
+from etcdpilot.backups.stream.moments import gaps_with, periods_in
+from etcdpilot.backups.stream.segments import (
+    ChainBase,
+    SegmentHead,
+    TimeMark,
+    body_of,
+    recipients_digest,
+)
 from etcdpilot.backups.verification import is_as_saved
 from etcdpilot.etcd.cluster_connection import ClusterConnection
 from etcdpilot.hosts.concurrency import cancel_all
@@ -45,7 +50,7 @@ from etcdpilot.libs.snapshot.continuation import NOT_KNOWN
 from etcdpilot.libs.snapshot.values import KeysHash, Manifest
 from etcdpilot.model.errors import ClusterFailed, EtcdpilotError, HostFailed
 from etcdpilot.model.etcd.comparison import is_quick_to_hash
-from etcdpilot.model.etcd.deadlines import seconds_for
+from etcdpilot.model.etcd.space import seconds_for
 from etcdpilot.model.state.restore_record import DEFAULT_QUOTA
 
 TTL_PATIENCE = 0.5

@@ -88,7 +88,7 @@ def check(
 async def connect_to_servers(
     urls: tuple[str, ...], trusted: Path | None, cert: Path | None, cert_key: Path | None
 ) -> list[Handshake]:
-    from etcdpilot.files.pem_files import read_pem
+    from etcdpilot.files.user_files import read_pem
     from etcdpilot.observing.probes.handshake import ClientPair, HandshakeTarget, shake_hands
 
     if trusted is None:

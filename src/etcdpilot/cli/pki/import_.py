@@ -11,9 +11,8 @@ import click
 from etcdpilot.console.documents import fields_of
 from etcdpilot.console.selecting.invocation import DRY_RUN, FILE, OUTPUT, Invocation, shared
 from etcdpilot.console.text import clean
-from etcdpilot.files.pem_files import read_pem
 from etcdpilot.files.permissions import require_trusted
-from etcdpilot.files.user_files import is_stream
+from etcdpilot.files.user_files import is_stream, read_pem
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import SpecError
 from etcdpilot.model.sentences import listed

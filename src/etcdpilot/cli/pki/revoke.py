@@ -14,7 +14,7 @@ from etcdpilot.console.selecting.invocation import CHANGES, FILE, OUTPUT, Invoca
 from etcdpilot.console.text import marked
 from etcdpilot.model.advice import Advice, Command, Remedy
 from etcdpilot.model.sentences import listed
-from etcdpilot.model.state.open_watches import how_to_end
+from etcdpilot.model.state.recorded_state import how_to_end
 from etcdpilot.model.units import plural
 
 if TYPE_CHECKING:

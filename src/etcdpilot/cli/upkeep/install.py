@@ -12,8 +12,8 @@ import click
 
 from etcdpilot.console.advice import say, warn
 from etcdpilot.console.changing.as_root import continue_as_root
+from etcdpilot.console.changing.backup_setup import closing_text
 from etcdpilot.console.groups import flag
-from etcdpilot.console.results.protection import closing_text
 from etcdpilot.console.results.timers import print_installed, print_removed
 from etcdpilot.console.selecting.invocation import DRY_RUN, FILE, OUTPUT, Invocation, shared
 from etcdpilot.model.advice import Command, Remedy
@@ -124,8 +124,7 @@ def install_all(
     from etcdpilot.console.changing.backup_setup import preview_backups, set_up_backups_as_owner
     from etcdpilot.workflows.timers.exporter_service import exporter_address
     from etcdpilot.workflows.timers.jobs import cron_text, upkeep_job
-    from etcdpilot.workflows.timers.message_test import try_new_notify
-    from etcdpilot.workflows.timers.timer_changes import dry_run_text, install_timer
+    from etcdpilot.workflows.timers.timer_changes import dry_run_text, install_timer, try_new_notify
     from etcdpilot.workflows.upkeep.protection import prepare, require_writable_store
 
     protection = None if request.is_empty else prepare(chosen, request)

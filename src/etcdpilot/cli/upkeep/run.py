@@ -92,8 +92,8 @@ def run(
 def maintain(
     call: Invocation, chosen: Cluster, only: frozenset[Task], *, scheduled: bool
 ) -> NoReturn:
+    from etcdpilot.workflows.upkeep.current_problems import overview_of
     from etcdpilot.workflows.upkeep.maintenance import run_alone
-    from etcdpilot.workflows.upkeep.overview import overview_of
     from etcdpilot.workflows.upkeep.watchdog import after_run, before_run, require_no_hung_run
 
     # Without records, a run would create the state directory again after `destroy`.
@@ -157,7 +157,7 @@ def try_message(call: Invocation) -> None:
 
 
 def check(call: Invocation, chosen: Cluster, *, scheduled: bool) -> NoReturn:
-    from etcdpilot.model.reports.health import Health, ProofOf
+    from etcdpilot.model.reports.health_answers import Health, ProofOf
     from etcdpilot.workflows.upkeep.access import check_access
 
     access = Health(asyncio.run(check_access(maintained(chosen))))

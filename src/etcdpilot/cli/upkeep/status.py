@@ -22,7 +22,7 @@ def status(call: Invocation) -> None:
     """Show what was done, which problems are open, and what is due next. Exits with 1 if an error
     or a proposal needs a person, but not for a warning."""
     from etcdpilot.planning.commands.maintenance import intervals
-    from etcdpilot.workflows.upkeep.overview import current_overview
+    from etcdpilot.workflows.upkeep.current_problems import current_overview
 
     chosen = call.select_cluster(needs_hosts=False)
     every, now = intervals(chosen.wanted), datetime.now(UTC)

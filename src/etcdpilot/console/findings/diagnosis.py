@@ -4,21 +4,22 @@ import asyncio
 import re
 import sys
 from collections import Counter
-from collections.abc import Awaitable, Callable, Iterable, Iterator, Sequence
+from collections.abc import Awaitable, Callable, Collection, Iterable, Iterator, Sequence
 from copy import replace
+from datetime import datetime
 from typing import NoReturn
 
 import click
 
 from etcdpilot.console.advice import shown
-from etcdpilot.console.findings.member_blocks import block_texts
 from etcdpilot.console.findings.status import in_order, next_step_text, notes_text, quorum_text
 from etcdpilot.console.text import clean, mark, more_about, wrapped
 from etcdpilot.diagnosing.members.log_events import side_notes
 from etcdpilot.diagnosing.summary.effects import effect_of, is_cause_unknown
 from etcdpilot.diagnosing.summary.questions import health_answers, is_data_uncompared
-from etcdpilot.model.advice import Command, Remedy
+from etcdpilot.model.advice import INDENT, Command, Part, Remedy
 from etcdpilot.model.code_names import NO_MEMBER_ANSWERS, NO_QUORUM
+from etcdpilot.model.edits import AccessEdit, FileEdit
 from etcdpilot.model.findings import Finding, HealthQuestion, Severity
 from etcdpilot.model.knowledge import Known
 from etcdpilot.model.next_step import REPAIR, USE_REPAIR, ManualTask, is_repairable, next_action
@@ -31,6 +32,13 @@ from etcdpilot.model.reports.finding_groups import (
     merged,
 )
 from etcdpilot.model.reports.health_answers import HealthAnswer, HealthAnswers, Overall, Reply
+from etcdpilot.model.reports.member_blocks import (
+    LogExcerpt,
+    MemberBlock,
+    alike_blocks,
+    rows_of,
+    title_of,
+)
 from etcdpilot.model.sentences import listed
 from etcdpilot.model.units import plural, time_text
 
@@ -258,7 +266,6 @@ def tasks_for(findings: Sequence[Finding], diagnosis: Diagnosis) -> Remedy:
     places = [name for finding in findings for name in re.split(", | and ", finding.where)]
     if len(places) < 2:
         return joined
-    from etcdpilot.console.findings.shared_steps import once_for_all
 
     hosts = {each.location.host for each in diagnosis.evidence.starts}
     hosts.update(each.host for each in diagnosis.evidence.installed)
@@ -351,3 +358,88 @@ def change_text(finding: Finding, event: str, diagnosis: Diagnosis, *, as_json: 
         return line({"at": at, "event": event, "finding": finding_document(finding)})
     words = f"{finding.severity.value} {finding.rule} {finding.subject}: {finding.what}"
     return f"{time_text(at, local=True)}  {event:<8}  {clean(words)}"
+
+
+def block_texts(
+    blocks: Sequence[MemberBlock],
+    now: datetime,
+    *,
+    details: bool = False,
+    above: str = "",
+    is_explained: bool = False,
+) -> Iterator[str]:
+    """Yield a paragraph for each fault, or with `details` for each member.
+
+    `above` has the findings on the same screen. A log that they quote whole is not repeated. If
+    the fault `is_explained`, only the last warning is shown beside the errors, and the findings
+    have said what matters of its files and options. So that the outage fits one screen, a block
+    without a state or an error then also leaves its data and its changes to `details`.
+    """
+    for alike in [[each] for each in blocks] if details else alike_blocks(blocks):
+        block = alike[0]
+        if not details and all(len(x.text) > 20 and x.text in above for x in block.log.latest):
+            block = replace(block, log=replace(block.log, latest=()))
+        if is_explained and not details:
+            block = replace(block, log=with_last_warning(block.log), files=(), options=())
+            if block.process is None and all(line.is_warning for line in block.log.latest):
+                block = replace(block, data=None, changes=())
+        rows = rows_of(block, now, details=details)
+        if rows:
+            title = click.style(wrapped("", f"{title_of(alike)}:"), bold=True)
+            yield "\n".join((title, *(wrapped(f"  {x.label:<8} ", x.text) for x in rows)))
+
+
+def with_last_warning(log: LogExcerpt) -> LogExcerpt:
+    """Drop all other warnings from the latest lines."""
+    earlier = [line for line in log.latest if line.is_warning][:-1]
+    return replace(log, latest=tuple(line for line in log.latest if line not in earlier))
+
+
+# Words the steps for several members with one fault once. JSON has them for each member.
+
+
+def once_for_all(advice: Remedy, names: Sequence[str], hosts: Collection[str]) -> Remedy:
+    """Fold advice that takes each of these members through the same steps, on its own host.
+
+    Only their edits of files may differ. Any other difference, such as a command with a member's
+    name, may need its order, so that advice is returned as it is.
+    """
+    steps, count = steps_in(advice), len(names)
+    if count < 2 or not steps or len(steps) % count:
+        return advice
+    own_edits = (each for each in advice.edits if isinstance(each, FileEdit | AccessEdit))
+    edits = steps_in(Remedy(*(each.wording for each in own_edits)))
+    each_has = len(steps) // count
+    folded: list[Remedy] = []
+    for number in range(each_has):
+        variants = steps[number::each_has]
+        general = [on_its_host(each, hosts) for each in variants]
+        if all(each == general[0] for each in general):
+            folded.append(general[0])
+        elif all(each in edits for each in variants):
+            folded += variants
+        else:
+            return advice
+    if len(folded) == len(steps):
+        return advice
+    return Remedy(f"For each of {listed(tuple(names))}:", *folded, edits=advice.edits)
+
+
+def steps_in(advice: Remedy) -> list[Remedy]:
+    """Split advice into its sentences, each with the commands or lines that stand below it."""
+    steps: list[list[tuple[Part, ...]]] = []
+    for line in filter(None, advice.lines()):
+        is_below = isinstance(line[0], str) and line[0].startswith(INDENT)
+        if not (is_below and steps):
+            steps.append([])
+        steps[-1].append(line)
+    return [Remedy(*lines) for lines in steps]
+
+
+def on_its_host(step: Remedy, hosts: Collection[str]) -> Remedy:
+    """Put "its host" in place of the host that a step names."""
+    names = "|".join(re.escape(host) for host in hosts if host)
+    if not names:
+        return step
+    host = re.compile(rf"\b([Oo]n) (?:{names})(?=[,:]|\.?$|\.? )")
+    return step.reworded(lambda text: host.sub(r"\1 its host", text))

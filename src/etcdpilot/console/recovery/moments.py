@@ -99,7 +99,7 @@ async def snapshot_of_moment(
 
 
 def periods_text(chains: Sequence[Chain]) -> str:
-    from etcdpilot.backups.stream.periods import periods_of
+    from etcdpilot.backups.stream.moments import periods_of
 
     periods = periods_of(chains)
     rows = [
@@ -123,7 +123,7 @@ def periods_text(chains: Sequence[Chain]) -> str:
 
 
 def periods_document(chains: Sequence[Chain]) -> dict[str, Any]:
-    from etcdpilot.backups.stream.periods import periods_of
+    from etcdpilot.backups.stream.moments import periods_of
 
     return {
         "periods": to_json(periods_of(chains)),

@@ -22,7 +22,7 @@ from etcdpilot.console.text import clean
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import EtcdpilotError, HostFailed, Refused
 from etcdpilot.model.knowledge import Known, Unknown
-from etcdpilot.model.reports.disk_fillers import pruning as command_for
+from etcdpilot.model.reports.disk_room import pruning as command_for
 from etcdpilot.model.reports.pruned_copies import CopyPruning, Hold, JudgedCopy
 from etcdpilot.model.units import plural, size
 from etcdpilot.workflows.backup.prune_copies import CopyPruner, claim_name

@@ -20,7 +20,7 @@ from etcdpilot.model.errors import LeftUnhealthy
 from etcdpilot.model.repair_picture import Picture
 from etcdpilot.model.sentences import listed
 from etcdpilot.model.units import plural
-from etcdpilot.planning.checks.applied_files import edit_lines
+from etcdpilot.planning.checks.outdated import edit_lines
 from etcdpilot.workflows.repair.report import MadeMove, RepairReport
 
 UNCOUNTED_LOSS = "Writes that only the lost members had are lost, if there were any."

@@ -11,7 +11,7 @@ from etcdpilot.console.changing.dialog import Terminal
 from etcdpilot.console.repair.heartbeat import CHECKING
 from etcdpilot.console.repair.screen import RepairScreen
 from etcdpilot.console.text import clean, marked
-from etcdpilot.model.plans.events import Done, Event, Started, Waiting
+from etcdpilot.model.plans.runs import Done, Event, Started, Waiting
 from etcdpilot.model.steps.steps import Step, WriteFiles
 from etcdpilot.model.units import plural
 

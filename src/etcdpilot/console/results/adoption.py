@@ -6,7 +6,7 @@ from etcdpilot.model.advice import Advice, Command, Remedy
 from etcdpilot.model.knowledge import Known
 from etcdpilot.model.sentences import clean, listed
 from etcdpilot.model.spec.users import ROOT
-from etcdpilot.planning.commands.after_adoption import works
+from etcdpilot.planning.commands.adoption import works
 from etcdpilot.workflows.members.adopt import Adoption
 
 

@@ -12,7 +12,7 @@ from etcdpilot.console.text import clean, indented, mark, wrapped
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.advice_json import remedy_fields
 from etcdpilot.model.code_names import KEYS_DELETED
-from etcdpilot.model.reports.health import Health
+from etcdpilot.model.reports.health_answers import Health
 from etcdpilot.model.reports.maintenance import (
     EVERY_RUN,
     OpenProblem,

@@ -15,9 +15,8 @@ from etcdpilot.workflows.doctor.timers import AFTER_FAILED_TEST, about_namesake
 
 if TYPE_CHECKING:
     from etcdpilot.console.selecting.invocation import Invocation
-    from etcdpilot.workflows.timers.message_test import MessageTest
     from etcdpilot.workflows.timers.systemd_timer import Installed
-    from etcdpilot.workflows.timers.timer_changes import TimerChange
+    from etcdpilot.workflows.timers.timer_changes import MessageTest, TimerChange
 
 
 def installed_text(installed: Installed) -> str:

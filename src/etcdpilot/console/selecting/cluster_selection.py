@@ -22,8 +22,8 @@ from etcdpilot.model.sentences import clean
 from etcdpilot.model.spec.cluster import ClusterSpec
 from etcdpilot.model.spec.interfaces import unread, with_addresses
 from etcdpilot.state.directory import state_root
-from etcdpilot.state.places import PLAIN_COPIES
 from etcdpilot.state.records import ADDRESSES, IDENTITY
+from etcdpilot.state.store import PLAIN_COPIES
 from etcdpilot.workflows.context.cluster import Cluster
 from etcdpilot.workflows.context.dry_run import IS_DRY_RUN
 from etcdpilot.workflows.context.state_places import state_of

@@ -1,8 +1,10 @@
-"""Reports members that answer etcdpilot, but that their clients or peers cannot reach."""
+"""Reports members that this machine reaches only through SSH, or that their clients or peers cannot
+reach."""
 
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable, Iterator, Sequence
 from copy import replace
 
+from etcdpilot.diagnosing.causes import OUTAGES
 from etcdpilot.diagnosing.cluster_state import standing
 from etcdpilot.diagnosing.wording.firewall_advice import opening
 from etcdpilot.diagnosing.wording.option_edits import installed_as, with_places
@@ -13,16 +15,22 @@ from etcdpilot.model.code_names import (
     CONTRADICTING_OPTION,
     DEAD_CLIENT_ADDRESS,
     LINT_PREFIX,
+    MEMBER_DOWN,
+    NO_ROUTE,
     PEERS_BLOCKED,
+    UNREACHABLE_FROM_HERE,
 )
 from etcdpilot.model.etcd.peer_urls import urls_in
 from etcdpilot.model.findings import Finding, HealthQuestion, Severity
+from etcdpilot.model.reports.client_paths import OPEN_A_ROUTE, NeededTunnel, describe_tunnels
+from etcdpilot.model.reports.connections import PortAccess, PortReach
 from etcdpilot.model.reports.evidence import ClusterEvidence
-from etcdpilot.model.reports.port_access import PortAccess, PortReach
 from etcdpilot.model.sentences import listed
 from etcdpilot.model.state.member_state import Standing
 
 OF_OPTIONS = (CONTRADICTING_OPTION, BAD_CONTAINER_SETTING, LINT_PREFIX)
+
+OF_SILENCE = (MEMBER_DOWN, UNREACHABLE_FROM_HERE)
 
 
 def with_closed_ports(found: list[Finding], evidence: ClusterEvidence) -> list[Finding]:
@@ -93,3 +101,27 @@ def for_clients(finding: Finding, port: PortAccess) -> Finding:
         look = f"That may be meant: its host admits {listed(port.admitted)}. If a client fails, add its address there."
         return replace(finding.reworded(look), severity=Severity.WARNING)
     return replace(finding.reworded(Remedy(look, finding.remedy)), severity=Severity.WARNING)
+
+
+def refused_forwarding(tunnels: Sequence[NeededTunnel]) -> Iterator[Finding]:
+    if refused := [each for each in tunnels if each.is_refused]:
+        yield Finding.error(
+            NO_ROUTE,
+            listed(tuple(each.member for each in refused)),
+            " ".join(describe_tunnels(refused)),
+            "etcdpilot cannot ask etcd there. It may serve its clients all the same.",
+            OPEN_A_ROUTE,
+        )
+
+
+def with_missing_routes(found: list[Finding], evidence: ClusterEvidence) -> list[Finding]:
+    """Replace what was concluded from the silence of running members that could not be asked."""
+    causes = list(refused_forwarding(evidence.tunnels))
+    if not causes:
+        return found
+    unasked = {each.member for each in evidence.tunnels if each.is_refused}
+    running = {name for name, host in evidence.reached_hosts.items() if host.runs}
+    found = [x for x in found if x.rule not in OF_SILENCE or x.where not in unasked & running]
+    if all(each.name in unasked & running for each in evidence.members):
+        found = [each for each in found if each.rule not in OUTAGES]
+    return [*causes, *found]

@@ -11,7 +11,7 @@ from etcdpilot.model.findings import Finding, Severity
 from etcdpilot.model.member_refs import MemberRole, role_of
 from etcdpilot.model.reports.evidence import ClusterEvidence
 from etcdpilot.model.sentences import listed
-from etcdpilot.model.state.returned import BEFORE
+from etcdpilot.model.state.observation import BEFORE_RESTORE
 
 
 def returned_members(evidence: ClusterEvidence) -> Iterator[Finding]:
@@ -28,7 +28,7 @@ def returned_members(evidence: ClusterEvidence) -> Iterator[Finding]:
         OLD_MEMBERS_RETURNED,
         Severity.CRITICAL if accepts_writes else Severity.ERROR,
         CLUSTER,
-        f"{listed(names)} {'is' if len(names) == 1 else 'are'} back with the data {BEFORE} (old cluster ID {ids}).",
+        f"{listed(names)} {'is' if len(names) == 1 else 'are'} back with the data {BEFORE_RESTORE} (old cluster ID {ids}).",
         why,
     ).with_fix(remedy(names, evidence))
 

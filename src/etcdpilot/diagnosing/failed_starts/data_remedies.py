@@ -19,8 +19,7 @@ from etcdpilot.diagnosing.cluster_state import (
 from etcdpilot.diagnosing.faults.manager_steps import on_host, reloading, start
 from etcdpilot.diagnosing.faults.start_faults import entries_of, is_outsider
 from etcdpilot.diagnosing.member_views import member_views
-from etcdpilot.diagnosing.wording.option_edits import change_options, target_of
-from etcdpilot.diagnosing.wording.restart_steps import with_edits
+from etcdpilot.diagnosing.wording.option_edits import change_options, target_of, with_edits
 from etcdpilot.model.advice import Act, Advice, Command, Remedy, instruct
 from etcdpilot.model.edits import Rejoin, ServiceEdit, SetAside
 from etcdpilot.model.facts import Ailment, AilmentKind, Fix

@@ -10,11 +10,11 @@ from etcdpilot.diagnosing.failed_starts.unit_remedies import (
     data_folders,
     file_repair,
     former_user,
+    mount_remedy,
     new_binary,
     service_edits,
     unit_repair,
 )
-from etcdpilot.diagnosing.failed_starts.unmounted_disks import mount_remedy
 from etcdpilot.diagnosing.faults.manager_steps import on_host, start_steps
 from etcdpilot.diagnosing.faults.start_faults import (
     denied_path,
@@ -22,10 +22,10 @@ from etcdpilot.diagnosing.faults.start_faults import (
     failed_members,
     is_unfounded,
 )
-from etcdpilot.diagnosing.faults.unit_edits import (
+from etcdpilot.diagnosing.faults.unit_faults import (
+    files_at_fault,
     suspects,
 )
-from etcdpilot.diagnosing.faults.unit_faults import files_at_fault
 from etcdpilot.diagnosing.members.hosts import ways_to_free_disk
 from etcdpilot.diagnosing.wording.option_edits import change_options, target_of
 from etcdpilot.diagnosing.wording.whole_logs import read_whole_log
@@ -35,7 +35,7 @@ from etcdpilot.model.edits import (
     AccessEdit,
     SetAside,
 )
-from etcdpilot.model.etcd.deleted_files import DEADLINE, sends_deleted_database
+from etcdpilot.model.etcd.database_files import DEADLINE, sends_deleted_database
 from etcdpilot.model.etcd.versions import Version
 from etcdpilot.model.facts import OBSTRUCTED, Fix
 from etcdpilot.model.knowledge import Known

@@ -10,7 +10,7 @@ from collections.abc import Sequence
 from typing import TYPE_CHECKING
 
 from etcdpilot.diagnosing.cluster_state import is_on
-from etcdpilot.diagnosing.wording.restart_steps import with_edits
+from etcdpilot.diagnosing.wording.option_edits import with_edits
 from etcdpilot.model.advice import Act, Command, Remedy
 from etcdpilot.model.edits import FileEdit, MemberEdit
 from etcdpilot.model.facts import DOWN, OBSTRUCTED, Fix

@@ -16,9 +16,9 @@ from etcdpilot.diagnosing.cluster_state import (
     standing,
     statuses_of,
 )
-from etcdpilot.diagnosing.faults.unit_edits import directives
 from etcdpilot.diagnosing.faults.unit_faults import (
     changed_since,
+    directives,
     files_at_fault,
     last_failure,
     with_culprits,

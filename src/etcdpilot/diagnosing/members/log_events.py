@@ -13,7 +13,7 @@ from etcdpilot.diagnosing.faults.start_faults import entries_of, failed_members
 from etcdpilot.diagnosing.members.peer_calls import EFFECT, checks_on_host, peer_urls_of
 from etcdpilot.diagnosing.members.peers import pairs_apart
 from etcdpilot.libs.identifiers import as_hex
-from etcdpilot.libs.log_times import parse_time
+from etcdpilot.libs.log_formats import parse_time
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.code_names import (
     CLIENT_REQUESTS_FAIL,

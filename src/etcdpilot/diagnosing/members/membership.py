@@ -29,7 +29,7 @@ from etcdpilot.model.addresses import is_own_machine
 from etcdpilot.model.advice import Act, Advice, Command, Remedy, instruct, mention
 from etcdpilot.model.code_names import BAD_TLS_FILE, INDIRECT_ENDPOINT, MEMBER_STOPPED
 from etcdpilot.model.edits import ServiceEdit
-from etcdpilot.model.etcd.learners import NEVER_VOTES, HiddenLearner
+from etcdpilot.model.etcd.capabilities import NEVER_VOTES, HiddenLearner
 from etcdpilot.model.etcd.peer_urls import urls_in
 from etcdpilot.model.facts import (
     BLOCKED,

@@ -3,14 +3,14 @@
 from collections.abc import Iterator, Mapping, Sequence
 from ipaddress import ip_address
 
-from etcdpilot.diagnosing.client_side.routes import refused_forwarding
+from etcdpilot.diagnosing.client_side.client_access import refused_forwarding
 from etcdpilot.diagnosing.wording.firewall_advice import opening
 from etcdpilot.model.addresses import is_address, is_own_machine
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.code_names import FOREIGN_ADDRESS, UNFIT_DIRECTORY
 from etcdpilot.model.findings import Finding, Severity
+from etcdpilot.model.reports.client_paths import NeededTunnel
 from etcdpilot.model.reports.host_checks import HERE, Firewall, HostConditions, Link
-from etcdpilot.model.reports.routes import NeededTunnel
 from etcdpilot.model.sentences import listed
 from etcdpilot.model.units import size
 

@@ -21,7 +21,7 @@ from etcdpilot.model.code_names import (
     POD_OUT_OF_MEMORY,
     UNREACHABLE_FROM_HERE,
 )
-from etcdpilot.model.etcd.learners import HiddenLearner
+from etcdpilot.model.etcd.capabilities import HiddenLearner
 from etcdpilot.model.findings import Finding, Severity
 from etcdpilot.model.knowledge import Known, Unknown
 from etcdpilot.model.reports.evidence import ClusterEvidence

@@ -13,7 +13,7 @@ from etcdpilot.model.edits import SwapEdit
 from etcdpilot.model.etcd.etcd_option_table import OptionKind
 from etcdpilot.model.etcd.etcd_options import BY_NAME
 from etcdpilot.model.etcd.peer_urls import urls_in
-from etcdpilot.model.reports.port_access import PortReach
+from etcdpilot.model.reports.connections import PortReach
 from etcdpilot.model.reports.starts import StartFault
 from etcdpilot.model.sentences import listed
 from etcdpilot.rendering.process_options import options_that_differ

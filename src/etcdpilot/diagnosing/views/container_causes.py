@@ -10,8 +10,12 @@ from difflib import get_close_matches
 from etcdpilot.diagnosing.cluster_state import statuses_of
 from etcdpilot.diagnosing.faults.start_faults import denied_path
 from etcdpilot.diagnosing.views.member import LISTENING, MemberComparison, Mistake
-from etcdpilot.diagnosing.wording.option_edits import file_edits, target_of, with_same_data
-from etcdpilot.diagnosing.wording.restart_steps import with_edits
+from etcdpilot.diagnosing.wording.option_edits import (
+    file_edits,
+    target_of,
+    with_edits,
+    with_same_data,
+)
 from etcdpilot.lint.compose_service import Files, ServiceKey
 from etcdpilot.lint.member_files import Changes, MemberFiles
 from etcdpilot.model.advice import Act, Command, instruct

@@ -1,22 +1,23 @@
 """Turns the mistakes of each member into findings, and puts causes before their consequences."""
 
-from collections.abc import Mapping, Sequence
+import re
+from collections.abc import Iterator, Mapping, Sequence
 from copy import replace
+from itertools import product
 
 from etcdpilot.diagnosing.cluster_state import CLUSTER, is_on, working_names
 from etcdpilot.diagnosing.faults.start_faults import failed_members, running_name, view_of
-from etcdpilot.diagnosing.views import comparisons, surroundings, whole_files
+from etcdpilot.diagnosing.views import comparisons, whole_files
 from etcdpilot.diagnosing.views.loopback import kept_out_by, loopback_finding
-from etcdpilot.diagnosing.views.member import MemberComparison, Mistake, acquainted
+from etcdpilot.diagnosing.views.member import LISTENING, MemberComparison, Mistake, acquainted
 from etcdpilot.diagnosing.views.next_start import fatal_changes, restart_error, risks_on_host
-from etcdpilot.diagnosing.views.together import checked_together
 from etcdpilot.diagnosing.wording.option_edits import (
     change_options,
     file_edits,
     target_of,
+    with_edits,
     with_same_data,
 )
-from etcdpilot.diagnosing.wording.restart_steps import with_edits
 from etcdpilot.lint.texts import compatible
 from etcdpilot.model.advice import Act, Advice, Command, instruct
 from etcdpilot.model.code_names import (
@@ -32,6 +33,7 @@ from etcdpilot.model.code_names import (
     RISKY_OPTION,
 )
 from etcdpilot.model.edits import MemberEdit, ServiceEdit
+from etcdpilot.model.etcd.peer_urls import EVERY_ADDRESS
 from etcdpilot.model.facts import Fix
 from etcdpilot.model.findings import Finding, Severity
 from etcdpilot.model.reports.evidence import ClusterEvidence
@@ -40,6 +42,10 @@ from etcdpilot.model.sentences import clean, listed
 
 ABOUT_VALUES = (BAD_OPTION_VALUE, CONFLICTING_OPTIONS, RISKY_OPTION)
 OF_CLUSTER = (NO_QUORUM, NO_MEMBER_ANSWERS)
+
+Mistakes = Mapping[MemberComparison, list[Mistake]]
+ADVERTISED = "initial-advertise-peer-urls"
+RULES = (comparisons.wrong_urls, comparisons.wrong_bootstrap, comparisons.unlike_the_others)
 
 
 def with_mistakes(found: list[Finding], evidence: ClusterEvidence) -> list[Finding]:
@@ -99,7 +105,7 @@ def is_uncorrected(mistake: Mistake, others: Sequence[Mistake]) -> bool:
 
 
 def all_mistakes(members: Sequence[MemberComparison]) -> Mapping[MemberComparison, list[Mistake]]:
-    mistakes = {x: [*surroundings.unset_variables(x), *mistakes_of(x)] for x in members}
+    mistakes = {x: [*unset_variables(x), *mistakes_of(x)] for x in members}
     mistakes = with_shared_causes(mistakes)
     if not any(each.changes for own in mistakes.values() for each in own):
         return mistakes
@@ -247,7 +253,7 @@ def mistakes_of(member: MemberComparison) -> list[Mistake]:
     misread = [x for x in linted if x.rule not in ABOUT_VALUES or not member.options]
     rules = (
         comparisons.data_beside,
-        surroundings.unresolved_names,
+        unresolved_names,
         comparisons.wrong_urls,
         comparisons.wrong_bootstrap,
         comparisons.unlike_the_others,
@@ -261,7 +267,7 @@ def mistakes_of(member: MemberComparison) -> list[Mistake]:
     if lost and member.works_by_former_files:
         return []  # `fatal_changes` reports it
     mended = [each for each in (*lost, *whole_files.open_quotes(member)) if each.edits]
-    mended += surroundings.misresolved_localhost(member)
+    mended += misresolved_localhost(member)
     for kind in (mended, misread, lost, compared, whole_files.lost_ca(member), linted, outdated):
         if causes := [each for each in kind if each.is_cause]:
             return causes
@@ -315,3 +321,107 @@ def remedy_for(member: MemberComparison, mistakes: Sequence[Mistake]) -> Fix:
     return Fix(
         remedy, careful, ServiceEdit(target_of(installed), installed.log.unit, is_guess=is_guess)
     )
+
+
+# Finds what a member lacks outside of its options: variables and DNS.
+
+
+def unset_variables(member: MemberComparison) -> Iterator[Mistake]:
+    names = member.installed.unset_variables
+    if names and member.faults & {StartFault.OPTION, StartFault.UNKNOWN}:
+        what = f"`ExecStart` uses variables that its unit does not set: {listed(names)}."
+        why = "systemd replaces them with nothing. It does not see the variables of your shell."
+        todo = f"Set them with `Environment=` in {member.installed.files[0].path}."
+        yield Mistake("CLU-070", what, why, todo=f"{todo} Reload systemd, and start the member.")
+
+
+def unresolved_names(member: MemberComparison) -> Iterator[Mistake]:
+    """Offer no edit: members call the names in their data, whatever their options say."""
+    peers = {each.peer_url.host for each in (member, *member.others)}
+    lines = (x.example for x in member.evidence.events if x.member == member.name and not x.is_over)
+    logged = re.findall(r"dial tcp: lookup ([\w.-]+)", "\n".join(lines))
+    names = tuple(sorted(peers & {*member.seen.unresolved, *logged}))
+    is_in_container = member.installed.engine  # there, a name is gone while its container is down
+    if names and member.fails and not (member.crash or is_in_container):
+        what = f"Names in the peer URLs do not resolve on its host: {listed(names)}."
+        todo = "Add the names of all members to DNS, or to /etc/hosts on each of their hosts."
+        yield Mistake("CLU-070", what, "The members call each other by these names.", todo=todo)
+
+
+def misresolved_localhost(member: MemberComparison) -> Iterator[Mistake]:
+    """Report why etcd binds an address that no option has. It listens on no other name."""
+    address = member.unbound.rpartition(":")[0].strip("[]")
+    if address not in member.seen.resolved.get("localhost", "").split() or address == "127.0.0.1":
+        return
+    changes = {
+        name: urls.replace("//localhost:", "//127.0.0.1:")
+        for name, urls in ((each, member.value(each)) for each in LISTENING)
+        if "//localhost:" in urls
+    }
+    what = f"`localhost` resolves to {address} on its host, where etcd cannot listen."
+    yield Mistake("CLU-070", what, "/etc/hosts should map it to 127.0.0.1.", changes)
+
+
+# Checks the corrections of all members together, on the options that they would have afterwards.
+#
+# Each rule looks at one member and one option. Its correction is offered only if it collides with
+# no other member, and if no rule would take it back at the next look.
+
+
+def checked_together(mistakes: Mistakes) -> Mistakes:
+    """Keep each mistake, but drop the corrections with which the cluster would not work."""
+    afterwards = acquainted([corrected(member, own) for member, own in mistakes.items()])
+    checked = {}
+    for (member, own), after in zip(mistakes.items(), afterwards, strict=True):
+        conflicts = dict((*collisions(after), *reversals(member, after)))
+        checked[member] = [without_conflicts(each, conflicts) for each in own]
+    return checked
+
+
+def corrected(member: MemberComparison, mistakes: list[Mistake]) -> MemberComparison:
+    changes = {name: value for each in mistakes for name, value in each.changes.items()}
+    options = {name: x for name, x in {**member.options, **changes}.items() if x is not None}
+    return MemberComparison(
+        replace(member.installed, options=options), member.view, member.evidence
+    )
+
+
+def collisions(member: MemberComparison) -> Iterator[tuple[str, str]]:
+    """Yield the options that would keep it from working with another member, and why."""
+    urls = member.urls(ADVERTISED)
+    if urls and all(each.is_loopback for each in urls) and member.remote_peers:
+        yield ADVERTISED, "members on other hosts could not reach it"
+    for other in member.others:
+        if other.installed.name == member.installed.name:
+            yield "name", "another member would have the same name"
+        if any(each in other.urls(ADVERTISED) and not each.is_loopback for each in urls):
+            yield ADVERTISED, f"{other.name} would have the same peer URL"
+        if other.installed.host != member.installed.host:
+            continue
+        if not (member.uses_host_network and other.uses_host_network):
+            continue
+        taken = [url for option in LISTENING for url in other.urls(option)]
+        for option in LISTENING:
+            for own, theirs in product(member.urls(option), taken):
+                hosts = {own.host, theirs.host}
+                if own.port == theirs.port and (len(hosts) == 1 or hosts & {*EVERY_ADDRESS}):
+                    yield option, f"{other.name} listens on port {own.port} of the same host"
+
+
+def reversals(before: MemberComparison, after: MemberComparison) -> Iterator[tuple[str, str]]:
+    """Yield the options that the next look would set back."""
+    if before.options == after.options:
+        return
+    for rule in RULES:
+        for mistake in rule(after):
+            for name, value in mistake.changes.items():
+                if value == before.options.get(name) != after.options.get(name):
+                    yield name, "the other options and members would contradict it"
+
+
+def without_conflicts(mistake: Mistake, conflicts: Mapping[str, str]) -> Mistake:
+    for name, value in mistake.changes.items():
+        if name in conflicts:
+            todo = f"Choose `{name}` yourself. With {value or 'its default'}, {conflicts[name]}."
+            return replace(mistake, changes={}, todo=todo)
+    return mistake

@@ -2,19 +2,24 @@
 
 from __future__ import annotations
 
-__lazy_modules__ = ["etcdpilot.model.reports.starts", "etcdpilot.model.state.installed"]
+__lazy_modules__ = [
+    "etcdpilot.model.reports.starts",
+    "etcdpilot.model.state.installed",
+    "etcdpilot.model.spec.containers",
+]
 
 import re
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from typing import TYPE_CHECKING
 
-from etcdpilot.diagnosing.wording.restart_steps import rolling_change
-from etcdpilot.model.advice import Remedy
-from etcdpilot.model.edits import EditTarget, FileEdit
+from etcdpilot.model.advice import Act, Command, Remedy, instruct
+from etcdpilot.model.edits import EditTarget, FileEdit, MemberEdit
 from etcdpilot.model.facts import Fix
 from etcdpilot.model.reports.evidence import ClusterEvidence
 from etcdpilot.model.reports.starts import MemberLocation
 from etcdpilot.model.sentences import listed
+from etcdpilot.model.spec.containers import Engine
+from etcdpilot.model.spec.managers import Manager
 from etcdpilot.model.state.installed import FileRole, InstalledMember, StartFile
 
 if TYPE_CHECKING:
@@ -128,3 +133,50 @@ def overrides(old_text: str, new_text: str) -> Iterator[str]:
     if old.setting("ExecStart") != new.setting("ExecStart"):
         yield "ExecStart="
         yield from (line[0] for _, line in unit_settings(new_text) if line["name"] == "ExecStart")
+
+
+def rolling_change(members: Sequence[InstalledMember], change: Fix) -> Fix:
+    """Word a change of members that work: its edits, and their restart, once for all of them."""
+    first = members[0]
+    if first.engine or first.manager.is_outside_systemd:
+        restarts = (
+            with_edits(each.manager, change.facts.about(each).edits).on(each.name)
+            for each in members
+        )
+        return Fix(change, "Then, one at a time:", *restarts)
+    if not first.log.unit:
+        pace = instruct("Change one member at a time. The kubelet restarts it.", Act.RESTART)
+        return Fix(pace, change)
+    restart = Command.shell(
+        "systemctl daemon-reload && systemctl restart {}", first.log.unit
+    ).doing(Act.RESTART)
+    return Fix(change, "Then restart, one member at a time:", restart)
+
+
+def with_edits(manager: Manager, edits: Iterable[MemberEdit]) -> Remedy:
+    """Word how a member gets to run with its edited files.
+
+    A container without a Compose file gets its exact `docker run`, if all of that is known.
+    """
+    steps = manager.with_changes
+    if not isinstance(manager, Engine) or manager.service or manager.unkept:
+        return steps
+    command = recreation(manager, [each for each in edits if isinstance(each, FileEdit)])
+    return Remedy(command, *steps.lines()[1:]) if command else steps
+
+
+def recreation(engine: Engine, edits: Sequence[FileEdit]) -> Command | None:
+    """Return the command that creates a container again, if it changes nothing but these edits."""
+    from etcdpilot.rendering.container_runs import run_arguments
+
+    if engine.service:
+        return engine.up if engine.is_reproduced else None
+    if not (engine.is_reproduced and edits):
+        return None
+    removal = (
+        engine.on_its_image(engine.stop)
+        .plus("&& {} rm {}", engine.program, engine.unit)
+        .doing(Act.RESTART)
+    )
+    arguments = run_arguments(edits[-1].after)
+    return removal.plus("&& {} run -d --name {} {}", engine.program, engine.unit, arguments)

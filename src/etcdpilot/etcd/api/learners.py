@@ -12,7 +12,7 @@ from etcdpilot.etcd.transport.calls import Calls
 from etcdpilot.etcd.transport.joined_members import LIMIT_SECONDS, endpoints_of
 from etcdpilot.etcd.transport.methods import MEMBER_ADD, MEMBER_LIST_LOCAL, MEMBER_REMOVE, STATUS
 from etcdpilot.model.advice import Act, Command, Remedy, instruct
-from etcdpilot.model.etcd.learners import ADDS_A_VOTER, without_learners
+from etcdpilot.model.etcd.capabilities import ADDS_A_VOTER, without_learners
 
 UPGRADE = instruct("Upgrade all members to etcd 3.4 or newer, then add the member.", Act.UPGRADE)
 

@@ -22,7 +22,12 @@ from etcdpilot.etcd import etcd_pb2 as pb
 from etcdpilot.etcd.endpoints import Endpoint
 from etcdpilot.etcd.errors import EtcdError, Failure, NotFound, Unavailable
 from etcdpilot.etcd.transport import dialer
-from etcdpilot.etcd.transport.connection_problems import hanging, no_answer, not_sent
+from etcdpilot.etcd.transport.connection_problems import (
+    hanging,
+    no_answer,
+    not_sent,
+    require_listed_member,
+)
 from etcdpilot.etcd.transport.connections import STREAMS, Connection, Connections
 from etcdpilot.etcd.transport.failures import (
     FailureMeaning,
@@ -32,7 +37,6 @@ from etcdpilot.etcd.transport.failures import (
     require_not_done,
 )
 from etcdpilot.etcd.transport.login import LEARNER, MemberLogin, TokenLogin
-from etcdpilot.etcd.transport.member_proof import require_listed_member
 from etcdpilot.etcd.transport.methods import AUTHENTICATE, LEASE_REVOKE, WATCH_LOCAL, RpcMethod
 from etcdpilot.etcd.transport.probe_deadlines import scaled
 from etcdpilot.libs.request_log import is_tracing, traced

@@ -10,8 +10,8 @@ import grpc.aio
 
 from etcdpilot.etcd.endpoints import Endpoint
 from etcdpilot.etcd.transport import dialer
-from etcdpilot.etcd.transport.authorities import system_authorities
 from etcdpilot.etcd.transport.probe_deadlines import scaled
+from etcdpilot.etcd.transport.tls_context import system_authorities
 from etcdpilot.etcd.transport.tls_files import read_client_files
 from etcdpilot.files.user_files import UnreadableFile
 from etcdpilot.model.errors import SpecError

@@ -19,8 +19,7 @@ from urllib.parse import urljoin, urlsplit
 import httpx2
 
 from etcdpilot import __version__
-from etcdpilot.etcd.transport.authorities import PLACES
-from etcdpilot.etcd.transport.tls_context import client_context
+from etcdpilot.etcd.transport.tls_context import CA_PLACES, client_context
 from etcdpilot.libs.proxies import proxy_url
 
 MOST_REDIRECTS, MOST_REPEATS = 10, 4
@@ -101,7 +100,7 @@ def outbound_context(ca: bytes | None = None) -> ssl.SSLContext:
     context.set_default_verify_paths()  # adds $SSL_CERT_DIR
     if not os.environ.get("SSL_CERT_FILE"):
         loaded = os.path.realpath(ssl.get_default_verify_paths().cafile or "")
-        for path in set(map(os.path.realpath, PLACES)) - {loaded}:
+        for path in set(map(os.path.realpath, CA_PLACES)) - {loaded}:
             with suppress(OSError):
                 context.load_verify_locations(path)
     return context

@@ -1,15 +1,29 @@
-"""TLS settings for connections to etcd with Python's `ssl`."""
+"""TLS settings for connections to etcd with Python's `ssl`, and the certificates that they
+trust."""
 
 from __future__ import annotations
 
+import base64
 import os
+import re
 import ssl
-from collections.abc import Iterator
-from contextlib import contextmanager
+from collections.abc import Iterator, Mapping
+from contextlib import contextmanager, suppress
 from functools import lru_cache
+from pathlib import Path
 
-from etcdpilot.etcd.transport.authorities import system_authorities
-from etcdpilot.etcd.transport.auto_tls import is_for_every_address
+# Where Go programs such as etcdctl look.
+CA_PLACES = (
+    "/etc/ssl/certs/ca-certificates.crt",
+    "/etc/pki/tls/certs/ca-bundle.crt",
+    "/etc/ssl/cert.pem",
+)
+
+IN_DATA_DIRECTORY = "fixtures/client/cert.pem"
+AUTO_TLS_CERTIFICATE = re.compile(rb"-----BEGIN CERTIFICATE-----([^-]*)")
+# In DER: the whole name O=etcd, and the SANs 0.0.0.0 and ::.
+AUTO_TLS_NAME = bytes.fromhex("300f310d300b060355040a1304") + b"etcd"
+EVERY_ADDRESS = (b"\x87\x04" + bytes(4), b"\x87\x10" + bytes(16))
 
 
 def client_context(
@@ -75,3 +89,38 @@ def readable(content: bytes) -> Iterator[str]:
         yield f"/dev/fd/{reader}"
     finally:
         os.close(reader)
+
+
+# Finds the CA certificates that this machine trusts. gRPC brings its own list, which lacks those
+# that an administrator added.
+
+
+def system_authorities() -> bytes | None:
+    """The certificates as PEM, from the file that OpenSSL reads (SSL_CERT_FILE can name another
+    one), or else from the first file that Go reads. None if none of them can be read."""
+    for path in filter(None, (ssl.get_default_verify_paths().cafile, *CA_PLACES)):
+        with suppress(OSError):
+            return Path(path).read_bytes()
+    return None
+
+
+# Knows the certificates that a member with `auto-tls` signs for itself. They have no CA, so a
+# client trusts each of them. Their SANs are the hosts of `listen-client-urls`.
+
+
+def uses_auto_tls(options: Mapping[str, str]) -> bool:
+    from etcdpilot.model.etcd.etcd_options import TRUE  # slow to import for a client
+
+    return options.get("auto-tls", "").lower() in TRUE and not options.get("cert-file")
+
+
+def is_for_every_address(trusted: bytes) -> bool:
+    """Tell whether only such certificates are trusted, of members that listen on every address.
+    There is no name to check then, and none is needed: only its member has the key of each."""
+    count = 0
+    for block in AUTO_TLS_CERTIFICATE.finditer(trusted):
+        der = base64.b64decode(block[1])
+        if der.count(AUTO_TLS_NAME) != 2 or not any(each in der for each in EVERY_ADDRESS):
+            return False
+        count += 1
+    return count > 0

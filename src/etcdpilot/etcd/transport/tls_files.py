@@ -6,7 +6,7 @@ import ssl
 from functools import lru_cache
 
 from etcdpilot.etcd.transport.tls_context import readable
-from etcdpilot.files.pem_files import read_in_order, read_pem
+from etcdpilot.files.user_files import read_in_order, read_pem
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import SpecError
 

@@ -17,7 +17,7 @@ from etcdpilot.etcd.client import CoreClient
 from etcdpilot.etcd.transport.channels import Tls
 from etcdpilot.etcd.transport.outbound import open_url, outbound_context
 from etcdpilot.etcd.transport.tls_files import read_client_files
-from etcdpilot.files.pem_files import read_pem
+from etcdpilot.files.user_files import read_pem
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import ClusterFailed, Refused, SpecError
 from etcdpilot.model.sentences import quoted

@@ -8,6 +8,7 @@ The JSON goes to standard output, as cfssl's does, or with `--bare NAME` straigh
 from __future__ import annotations
 
 import functools
+import json
 import os
 import sys
 from collections.abc import Callable, Iterator
@@ -29,10 +30,29 @@ from etcdpilot.model.errors import SpecError
 from etcdpilot.model.inputs import CFSSL_JSON, PEM_FILE, InputKind
 
 if TYPE_CHECKING:
-    from etcdpilot.features.cfssl.output import Output
-    from etcdpilot.features.cfssl.x509_layout import CfsslSigner
+    from etcdpilot.features.cfssl.issuance import CfsslSigner, Output
 
 Command = Callable[..., Any]
+
+_LEAF_USAGES = ["signing", "key encipherment"]
+
+DEFAULTS: dict[str, dict[str, Any]] = {
+    "config": {
+        "signing": {
+            "default": {"expiry": "168h"},
+            "profiles": {
+                "www": {"expiry": "8760h", "usages": [*_LEAF_USAGES, "server auth"]},
+                "client": {"expiry": "8760h", "usages": [*_LEAF_USAGES, "client auth"]},
+            },
+        }
+    },
+    "csr": {
+        "CN": "example.net",
+        "hosts": ["example.net", "www.example.net"],
+        "key": {"algo": "ecdsa", "size": 256},
+        "names": [{"C": "US", "ST": "CA", "L": "San Francisco"}],
+    },
+}
 
 
 def in_cfssls_words(command: Command) -> Command:
@@ -169,7 +189,7 @@ def bundle(cert: str, key: str, ca_bundle: str, int_bundle: str, bare: str) -> N
     """Print a certificate and its chain up to a trusted root as JSON. --bare NAME writes
     NAME-bundle.pem."""
     from etcdpilot.features.cfssl import certinfo
-    from etcdpilot.features.cfssl.output import OutputFile
+    from etcdpilot.features.cfssl.issuance import OutputFile
 
     if not cert or not ca_bundle:
         raise CommandFailed(
@@ -189,9 +209,8 @@ def bundle(cert: str, key: str, ca_bundle: str, int_bundle: str, bare: str) -> N
 @click.argument("kind", default="list")
 def print_defaults(kind: str) -> None:
     """Print an example of a signing configuration (config) or of a request (csr)."""
-    from etcdpilot.features.cfssl import defaults
 
-    click.echo(defaults.print_defaults(kind), nl=False)
+    click.echo(example_text(kind), nl=False)
 
 
 def load_signer(
@@ -281,3 +300,21 @@ def read_passphrase(name: str) -> bytes | None:
 def add_to(group: Verbs) -> None:
     """Add these commands to `etcdpilot pki`."""
     group.add_section("Like cfssl", gencert, sign, info, bundle, print_defaults)
+
+
+# `print-defaults`: a configuration and a request to begin with, as cfssl 1.2 prints them.
+
+
+def example_text(kind: str) -> str:
+    """The text for `config` or `csr`, or for `list` the names of the two; SpecError for another
+    word."""
+    if kind == "list":
+        return "Default configurations are available for:\n" + "".join(
+            f"\t{name}\n" for name in sorted(DEFAULTS)
+        )
+    if kind not in DEFAULTS:
+        raise CommandFailed(
+            f"There are no defaults for {kind!r}.",
+            remedy=f"Use one of {', '.join(DEFAULTS)}.",
+        )
+    return json.dumps(DEFAULTS[kind], indent=4) + "\n\n"

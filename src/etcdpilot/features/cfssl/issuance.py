@@ -3,23 +3,70 @@
 Certificates are issued as requested. A warning says which clients will not accept one.
 """
 
+import json
+from collections.abc import Iterator
+from dataclasses import dataclass, field
 from datetime import datetime
 
 from cryptography import x509
+from cryptography.hazmat.primitives import serialization
+from cryptography.x509.oid import AuthorityInformationAccessOID
+from msgspec import Struct
 
 from etcdpilot.features.cfssl.certinfo import certificates_in, load_private_key
 from etcdpilot.features.cfssl.documents import JsonObject
 from etcdpilot.features.cfssl.errors import CA_MISMATCH, REQUEST, REQUEST_UNREADABLE, CfsslError
-from etcdpilot.features.cfssl.output import Output
 from etcdpilot.features.cfssl.policies import Policy, SigningProfile, read_policy
-from etcdpilot.features.cfssl.requests import read_hosts, read_request, read_subject
-from etcdpilot.features.cfssl.x509_layout import CfsslSigner, request_pem, signed_leaf
+from etcdpilot.features.cfssl.requests import CfsslRequest, read_hosts, read_request, read_subject
 from etcdpilot.libs.pem import certificate_request
 from etcdpilot.model.spec.certificates import name_text
-from etcdpilot.pki.authority import self_signed
-from etcdpilot.pki.certificate_parser import ca_constraints, extension_of, is_key_of, pem
-from etcdpilot.pki.keys import traditional_key_pem
-from etcdpilot.pki.names import distinguished_name
+from etcdpilot.pki.authority import certificate_builder, issuer_key_identifier, self_signed
+from etcdpilot.pki.certificate_parser import (
+    ca_constraints,
+    distinguished_name,
+    extended_key_usage,
+    extension_of,
+    is_key_of,
+    key_usage,
+    pem,
+)
+from etcdpilot.pki.keys import PrivateKey, signing_hash, traditional_key_pem
+
+
+@dataclass(frozen=True, slots=True)
+class OutputFile:
+    """One file to be written: `mode` before the first byte, for a key."""
+
+    name: str
+    mode: int
+    content: bytes = field(repr=False)
+
+
+@dataclass(frozen=True, slots=True)
+class Output:
+    """A certificate, its request and its key, as far as there are any; `warnings` are sentences for
+    standard error."""
+
+    certificate: bytes
+    request: bytes = b""
+    key: bytes = field(default=b"", repr=False)
+    warnings: tuple[str, ...] = ()
+
+    def as_json(self) -> str:
+        """cfssl's object on one line, ended by a newline."""
+        parts = {"cert": self.certificate, "csr": self.request, "key": self.key}
+        texts = {name: text.decode() for name, text in parts.items() if text}
+        return json.dumps(texts, separators=(",", ":")) + "\n"
+
+    def files(self, name: str) -> tuple[OutputFile, ...]:
+        """NAME.pem, NAME.csr and NAME-key.pem, the key first: who sees the certificate finds its
+        key there."""
+        files = (
+            OutputFile(f"{name}-key.pem", 0o600, self.key),
+            OutputFile(f"{name}.csr", 0o644, self.request),
+            OutputFile(f"{name}.pem", 0o644, self.certificate),
+        )
+        return tuple(file for file in files if file.content)
 
 
 def load_signer(
@@ -167,3 +214,60 @@ def advise_on_authority(
         f"the CA expires on {end:%Y-%m-%d}, before the certificates of these profiles: {', '.join(long)}. "
         'Create it again, with "ca": {"expiry": "87600h"} in its request',
     )
+
+
+class CfsslSigner(Struct, frozen=True):
+    """What signs: a CA's certificate and its key, and by which profile."""
+
+    certificate: x509.Certificate
+    key: PrivateKey
+    profile: SigningProfile
+
+
+def signed_leaf(
+    signer: CfsslSigner,
+    subject: x509.Name,
+    names: list[x509.GeneralName],
+    public_key: object,
+    now: datetime,
+) -> x509.Certificate:
+    profile = signer.profile
+    begin, end = profile.window(now)
+    if end <= begin:
+        raise CfsslError(
+            REQUEST, f"the certificate would expire on {end:%Y-%m-%d}, before it is valid"
+        )
+    builder = certificate_builder(subject, signer.certificate.subject, public_key, begin, end)
+    for extension in _extensions(signer, names, public_key):
+        critical = isinstance(extension, x509.KeyUsage | x509.BasicConstraints)
+        builder = builder.add_extension(extension, critical)
+    return builder.sign(signer.key, signing_hash(signer.key))
+
+
+def _extensions(
+    signer: CfsslSigner, names: list[x509.GeneralName], public_key: object
+) -> Iterator[x509.ExtensionType]:
+    profile, uri = signer.profile, x509.UniformResourceIdentifier
+    if profile.key_usages:
+        yield key_usage(profile.key_usages)
+    if profile.extended_usages:
+        yield extended_key_usage(profile.extended_usages)
+    yield x509.BasicConstraints(profile.is_ca, profile.path_length if profile.is_ca else None)
+    yield issuer_key_identifier(signer.certificate)
+    places = [(AuthorityInformationAccessOID.OCSP, profile.ocsp_url)] if profile.ocsp_url else []
+    places += [(AuthorityInformationAccessOID.CA_ISSUERS, url) for url in profile.issuer_urls]
+    if access := [x509.AccessDescription(kind, uri(url)) for kind, url in places]:
+        yield x509.AuthorityInformationAccess(access)
+    if profile.crl_url:
+        point = x509.DistributionPoint([uri(profile.crl_url)], None, None, None)
+        yield x509.CRLDistributionPoints([point])
+    yield x509.SubjectKeyIdentifier.from_public_key(public_key)  # type: ignore[arg-type]
+    if names and not profile.is_ca:
+        yield x509.SubjectAlternativeName(names)
+
+
+def request_pem(request: CfsslRequest, key: PrivateKey) -> bytes:
+    builder = x509.CertificateSigningRequestBuilder().subject_name(request.subject)
+    if request.hosts:
+        builder = builder.add_extension(x509.SubjectAlternativeName(request.hosts), critical=False)
+    return builder.sign(key, signing_hash(key)).public_bytes(serialization.Encoding.PEM)

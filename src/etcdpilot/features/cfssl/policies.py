@@ -9,7 +9,7 @@ from msgspec import Struct, field
 from etcdpilot.features.cfssl.documents import JsonObject
 from etcdpilot.features.cfssl.errors import CONFIGURATION, POLICY, CfsslError
 from etcdpilot.model.spec.certificates import KeyUsage
-from etcdpilot.pki.names import EXTENDED_USAGES
+from etcdpilot.pki.certificate_parser import EXTENDED_USAGES
 
 KEY_USAGES = {
     "signing": KeyUsage.DIGITAL_SIGNATURE,

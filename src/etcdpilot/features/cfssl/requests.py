@@ -15,8 +15,8 @@ from msgspec import Struct
 from etcdpilot.features.cfssl.documents import JsonObject
 from etcdpilot.features.cfssl.errors import KEY_GENERATION, REQUEST, REQUEST_INVALID, CfsslError
 from etcdpilot.model.spec.certificates import KeyKind
+from etcdpilot.pki.certificate_parser import NAME_PARTS, subject_problem
 from etcdpilot.pki.keys import PrivateKey, make_key
-from etcdpilot.pki.names import NAME_PARTS, subject_problem
 
 AUTHORITY_EXPIRY = timedelta(hours=43800)  # five years, whatever the signing configuration says
 

@@ -9,9 +9,8 @@ from pathlib import Path
 from etcdpilot.etcd.client import CoreClient
 from etcdpilot.etcd.transport.channels import Tls
 from etcdpilot.features.confd.log import ConfdLog
-from etcdpilot.features.confd.loops import Confd, one_line
+from etcdpilot.features.confd.loops import Confd, EtcdSource, one_line
 from etcdpilot.features.confd.settings import read_settings
-from etcdpilot.features.confd.source import EtcdSource
 from etcdpilot.features.confd.templates.world import TemplateEnvironment
 from etcdpilot.features.confd.values import CommandLine, ConfdSettings
 from etcdpilot.files.permissions import require_trusted

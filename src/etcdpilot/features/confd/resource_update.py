@@ -3,25 +3,36 @@
 from __future__ import annotations
 
 import asyncio
+import contextlib
+import errno
+import grp
 import os
+import pwd
+import re
+import secrets
+import signal
+import stat
+import tempfile
 from collections.abc import Mapping
 from contextlib import suppress
 from copy import replace
 from dataclasses import dataclass, field
 from enum import Enum
 from pathlib import Path
+from typing import Literal
 
 from msgspec import Struct
 
-from etcdpilot.features.confd.commands import Ended, filled, run
 from etcdpilot.features.confd.log import ConfdLog
-from etcdpilot.features.confd.staged_file import Staged, stage
 from etcdpilot.features.confd.templates.functions import confd_functions
 from etcdpilot.features.confd.templates.tree import KeyTree, tree_of
 from etcdpilot.features.confd.templates.world import TemplateEnvironment
 from etcdpilot.features.confd.values import ConfdSettings, Resource
+from etcdpilot.files.environment import user_command_environment
+from etcdpilot.files.file_locks import open_handle
 from etcdpilot.files.permissions import SAFE, find_weakness
 from etcdpilot.files.user_files import read_bytes
+from etcdpilot.libs.durable_files import rename_durably, sync
 from etcdpilot.libs.gotemplate import Limits
 from etcdpilot.libs.gotemplate.builtins import BUILTINS
 from etcdpilot.libs.gotemplate.errors import FunctionError, ParseError, TemplateError
@@ -34,6 +45,13 @@ from etcdpilot.libs.saved_text import NotText, decoded
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import SpecError
 from etcdpilot.model.inputs import CONFD_TEMPLATE
+
+_PLACE = re.compile(r"\{\{\s*\.(src|dest)\s*\}\}")
+_KEPT_OUTPUT = 4096
+
+_MADE_WITH = 0o644
+_KEPT = -1  # for fchown
+_IN_PLACE = (errno.EBUSY, errno.EXDEV)
 
 
 class ResourceOutcome(Enum):
@@ -169,7 +187,7 @@ class Processor:
     async def _run(self, command: str, src: Path, seconds: float) -> Ended:
         command = filled(command, src=str(src), dest=self.resource.dest)
         self.log.debug(f"Running {command}")
-        return await run(command, seconds)
+        return await run_command(command, seconds)
 
     # What is owed: a mark beside the file says that a reload is still to come. It is set before the
     # file is replaced, so that neither a failed reload nor an end of this program in between is
@@ -233,3 +251,169 @@ class ConfdTemplate(Struct, frozen=True):
         known = {**BUILTINS, **confd_functions(tree, world)}
         known["include"] = function("string, any", include)
         return execute(parsed, None, known, Limits())
+
+
+# Runs check and reload commands: through the shell, with an end in time, and with everything they
+# started.
+
+
+class Ended(Struct, frozen=True):
+    """`problem` is empty when the command did what it should, else what is wrong, in confd's words
+    where it has any."""
+
+    problem: str
+    output: str
+
+
+def filled(command: str, *, src: str, dest: str) -> str:
+    """`{{.src}}` and `{{.dest}}` replaced. Nothing else is: other braces belong to the command."""
+    return _PLACE.sub(lambda found: src if found.group(1) == "src" else dest, command)
+
+
+async def run_command(command: str, seconds: float) -> Ended:
+    """`seconds` 0 waits forever. A command that takes longer is killed with all that it
+    started."""
+    # A file, not a pipe: a service that the command has started may keep a pipe open, and `wait`
+    # would wait until it is closed.
+    with tempfile.TemporaryFile() as output:
+        process = await asyncio.create_subprocess_shell(
+            command,
+            env=user_command_environment(),
+            stdin=asyncio.subprocess.DEVNULL,
+            stdout=output,
+            stderr=asyncio.subprocess.STDOUT,
+            start_new_session=True,
+        )
+        code = None
+        try:
+            async with asyncio.timeout(seconds or None):
+                code = await process.wait()
+        except TimeoutError:
+            return Ended(f"no answer within {seconds:g} s", "")
+        finally:
+            if code is None:
+                with contextlib.suppress(ProcessLookupError):
+                    os.killpg(process.pid, signal.SIGKILL)
+                await process.wait()
+        output.seek(0)
+        return Ended(_problem(code), output.read(_KEPT_OUTPUT).decode("utf-8", "replace").strip())
+
+
+def _problem(code: int) -> str:
+    if code < 0:
+        return f"signal: {signal.strsignal(-code) or -code}".lower()
+    return f"exit status {code}" if code else ""
+
+
+# Puts a file in place whole: written beside its destination, compared, renamed over it. No reader
+# sees half of one.
+
+
+class Staged(Struct, frozen=True):
+    """The new file beside its destination; `warnings` say which wishes about its owner could not be
+    met. It gets its `owner` (user and group) last: until then its owner could change what
+    `check_cmd` reads."""
+
+    path: Path
+    dest: Path
+    owner: tuple[int, int]
+    warnings: tuple[str, ...] = ()
+
+    def differs(self) -> bool:
+        """Whether the destination has another owner, group, mode or content; a missing one
+        differs."""
+        try:
+            seen, new = self.dest.stat(), self.path.stat()
+        except FileNotFoundError:
+            return True
+        if (seen.st_uid, seen.st_gid) != self.owner or seen.st_size != new.st_size:
+            return True
+        has_same_mode = stat.S_IMODE(seen.st_mode) == stat.S_IMODE(new.st_mode)
+        return not has_same_mode or self.dest.read_bytes() != self.path.read_bytes()
+
+    def install(self) -> bool:
+        """Renames it over the destination; False when that is a mount of its own and was written in
+        place instead."""
+        with open_handle(self.path, os.O_RDONLY | os.O_NOFOLLOW) as handle:
+            os.fchown(handle, *self.owner)
+        try:
+            rename_durably(self.path, self.dest)
+        except OSError as error:
+            if error.errno not in _IN_PLACE:
+                raise
+            self._write_in_place()
+            sync(self.dest)
+            return False
+        return True
+
+    def _write_in_place(self) -> None:
+        # A file that is bind-mounted (as in a container) cannot be renamed over. Never through a
+        # link: the folder may belong to another user, who could put one there once the mount is
+        # gone.
+        with (
+            os.fdopen(os.open(self.path, os.O_RDONLY | os.O_NOFOLLOW), "rb") as staged,
+            os.fdopen(os.open(self.dest, os.O_RDWR | os.O_NOFOLLOW), "r+b") as file,
+        ):
+            new = os.fstat(staged.fileno())
+            file.write(staged.read())
+            file.truncate()
+            os.fchown(file.fileno(), new.st_uid, new.st_gid)
+            os.fchmod(file.fileno(), stat.S_IMODE(new.st_mode))
+        self.path.unlink()
+
+
+def stage(resource: Resource, content: bytes) -> Staged:
+    """Raises OSError when the folder of the destination is missing or full; then nothing is left
+    behind."""
+    dest = Path(resource.dest)
+    owner, warnings = _owner(resource, dest.parent)
+    path = dest.parent / f".{dest.name}{secrets.token_hex(6)}"
+    handle = os.open(path, os.O_WRONLY | os.O_CREAT | os.O_EXCL, 0o600)
+    try:
+        with os.fdopen(handle, "wb") as file:
+            file.write(content)
+            os.fchmod(file.fileno(), _mode(resource, dest))
+    except BaseException:
+        path.unlink(missing_ok=True)
+        raise
+    return Staged(path, dest, owner, warnings)
+
+
+def _owner(resource: Resource, folder: Path) -> tuple[tuple[int, int], tuple[str, ...]]:
+    """User and group that a new file there can be given, tried with an empty one. If the user does
+    not exist or this process may not set it, the file is written anyway, with a warning."""
+    warnings: list[str] = []
+    uid = resource.uid if resource.uid is not None else _id_of("user", resource.owner, warnings)
+    gid = resource.gid if resource.gid is not None else _id_of("group", resource.group, warnings)
+    with tempfile.TemporaryFile(dir=folder) as probe:
+        try:
+            if (uid, gid) != (_KEPT, _KEPT):
+                os.fchown(probe.fileno(), uid, gid)
+        except OSError as error:
+            warnings.append(f"the owner of {resource.dest} cannot be changed: {error.strerror}")
+        given = os.fstat(probe.fileno())
+    return (given.st_uid, given.st_gid), tuple(warnings)
+
+
+def _mode(resource: Resource, dest: Path) -> int:
+    if resource.mode is not None:
+        return resource.mode
+    try:
+        # Without setuid: the folder may belong to another user, who could put a link to a program
+        # of root's there.
+        return dest.stat().st_mode & 0o777
+    except FileNotFoundError:
+        return _MADE_WITH
+
+
+def _id_of(kind: Literal["user", "group"], name: str, warnings: list[str]) -> int:
+    if not name:
+        return _KEPT
+    try:
+        return pwd.getpwnam(name).pw_uid if kind == "user" else grp.getgrnam(name).gr_gid
+    except KeyError:
+        effect = "belongs to" if kind == "user" else "gets the group of"
+        warnings.append(
+            f"the {kind} {name!r} does not exist, so the file {effect} the user that runs this"
+        )
+        return _KEPT

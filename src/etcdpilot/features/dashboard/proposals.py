@@ -25,8 +25,7 @@ from etcdpilot.features.dashboard.questions import ReadTime
 from etcdpilot.hosts.concurrency import cancel_all
 from etcdpilot.model.errors import ClusterFailed, EtcdpilotError, StalePlanError
 from etcdpilot.model.plans.runs import PlanOutline, outline
-from etcdpilot.model.plans.saved_plans import without_secrets
-from etcdpilot.model.plans.stored_plan import plan_to_json
+from etcdpilot.model.plans.saved_plans import plan_to_json, without_secrets
 from etcdpilot.state.runs import runs
 from etcdpilot.workflows.backup.restore_nonce import new_nonce, reserve_nonce
 from etcdpilot.workflows.change.execute import execute, preview
@@ -35,8 +34,8 @@ from etcdpilot.workflows.change.interface import Goal
 if TYPE_CHECKING:
     from etcdpilot.features.dashboard.clusters import WatchedCluster
     from etcdpilot.model.losses import LossReport
-    from etcdpilot.model.plans.events import Event
     from etcdpilot.model.plans.plans import Plan
+    from etcdpilot.model.plans.runs import Event
     from etcdpilot.model.reports.way_back import WayBack
     from etcdpilot.workflows.context.cluster_context import ClusterContext
 

@@ -52,9 +52,13 @@ def undo_with(*words: str) -> Command:
 async def undoing(name: str, cluster: Cluster) -> AsyncIterator[Change]:
     """Yield the change of `undo NAME`. What the command says first becomes warnings of the plan."""
     from etcdpilot.console.recovery.backup_stores import Finder
-    from etcdpilot.console.recovery.compared_copies import compared_copy
     from etcdpilot.console.recovery.kept_copies import selected_copies
-    from etcdpilot.console.recovery.undo_choice import copy_to_go_back_to, event_named, rivals_of
+    from etcdpilot.console.recovery.undo_choice import (
+        compared_copy,
+        copy_to_go_back_to,
+        event_named,
+        rivals_of,
+    )
     from etcdpilot.console.recovery.undo_events import history_with_file
     from etcdpilot.files.scratch import scratch_folder
     from etcdpilot.workflows.backup.restore import SnapshotFile, restoring, terms_for

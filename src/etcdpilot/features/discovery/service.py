@@ -17,12 +17,13 @@ from msgspec import Struct
 
 from etcdpilot.etcd.transport.tls_context import readable
 from etcdpilot.etcd.transport.tls_files import read_client_files
-from etcdpilot.features.discovery.protocol import DiscoveryResponse, text
 from etcdpilot.features.discovery.registry import Registry
 from etcdpilot.features.discovery.request_handler import (
     POLL_SECONDS,
     DiscoveryHandler,
     DiscoveryRequest,
+    DiscoveryResponse,
+    text_answer,
 )
 from etcdpilot.model.addresses import bracketed
 from etcdpilot.model.errors import MissingExtra, SpecError
@@ -193,7 +194,7 @@ def application(desk: DiscoveryHandler) -> Starlette:
         try:
             return worded(await desk.answer(asked))
         except sqlite3.Error as error:  # such as a full disk; etcd tries again after any 5xx
-            return worded(text(503, f"tokens cannot be stored at present: {error}\n"))
+            return worded(text_answer(503, f"tokens cannot be stored at present: {error}\n"))
 
     def worded(found: DiscoveryResponse, more: dict[str, str] | None = None) -> Response:
         headers = more or {}
@@ -216,11 +217,11 @@ async def small_body(request: Request) -> bytes | DiscoveryResponse:
             async for piece in request.stream():
                 found += piece
                 if len(found) > LARGEST_BODY:
-                    return text(413, f"the body is larger than {LARGEST_BODY} bytes\n")
+                    return text_answer(413, f"the body is larger than {LARGEST_BODY} bytes\n")
     except TimeoutError:
-        return text(408, f"the body was not received within {BODY_SECONDS:.0f} s\n")
+        return text_answer(408, f"the body was not received within {BODY_SECONDS:.0f} s\n")
     except ClientDisconnect:
-        return text(400, "the connection was closed\n")
+        return text_answer(400, "the connection was closed\n")
     return found
 
 

@@ -185,7 +185,7 @@ def delete(where: KeyCluster, names: tuple[str, ...], prefix: bool, dry_run: boo
     several keys."""
     key = only(names, "del", optional=prefix)
     if dry_run:
-        from etcdpilot.features.keys.dry_delete import list_doomed
+        from etcdpilot.features.keys.deletion import list_doomed
 
         sys.exit(0 if asyncio.run(list_doomed(where, key, prefix)) else 1)
     if prefix and not key and not where.call.yes:
@@ -199,10 +199,10 @@ def delete(where: KeyCluster, names: tuple[str, ...], prefix: bool, dry_run: boo
         async with where.client() as client:
             if not prefix:
                 return await client.kv.delete(key)
-            from etcdpilot.features.keys.prefix_deletion import delete_prefix
+            from etcdpilot.features.keys.deletion import delete_prefix
 
             if not where.call.yes and sys.stdin.isatty() and sys.stdout.isatty():
-                from etcdpilot.features.keys.dry_delete import confirm_deletion
+                from etcdpilot.features.keys.deletion import confirm_deletion
 
                 await confirm_deletion(client, key)
             return await delete_prefix(client, key)

@@ -125,7 +125,7 @@ async def show_diff(where: KeyCluster, before: str, after: str) -> bool:
     from etcdpilot.features.keys import views
     from etcdpilot.features.keys.export_files import is_export, pairs_of
     from etcdpilot.features.keys.queries import pairs_below
-    from etcdpilot.workflows.keys.differences import DifferenceKind, differences
+    from etcdpilot.workflows.keys.undo import DifferenceKind, differences
 
     counts = dict.fromkeys(DifferenceKind, 0)
     async with where.client() as client:

@@ -143,7 +143,7 @@ async def check_and_save(
     """
     from etcdpilot.backups.replaced_keys import collecting_replaced
     from etcdpilot.features.keys.undo_copies import report_unsaved, save_replaced
-    from etcdpilot.workflows.keys.import_survey import ImportSurvey
+    from etcdpilot.workflows.keys.writes import ImportSurvey
 
     with collecting_replaced() as replaced:
         survey = ImportSurvey(work, replaced.add)

@@ -153,7 +153,7 @@ async def with_recorded(
     where: KeyCluster, client: CoreClient, key: bytes, live: tuple[WatchEvent, ...]
 ) -> list[WatchEvent | CompactedGap]:
     """Add the changes that etcd has compacted, and mark the gaps between the recorded periods."""
-    from etcdpilot.backups.stream.history import recorded_history
+    from etcdpilot.backups.stream.point_in_time import recorded_history
 
     if not has_cluster_file(where):
         return list(live)

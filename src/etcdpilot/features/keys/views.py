@@ -25,7 +25,7 @@ from etcdpilot.model.units import plural, size
 if TYPE_CHECKING:
     from etcdpilot.features.keys.queries import CompactedGap
     from etcdpilot.features.keys.tree import Branch
-    from etcdpilot.workflows.keys.differences import DifferenceKind, KeyDifference
+    from etcdpilot.workflows.keys.undo import DifferenceKind, KeyDifference
     from etcdpilot.workflows.keys.writes import Imported
 
 LONGEST_LINE = 160

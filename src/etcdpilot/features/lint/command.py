@@ -2,10 +2,12 @@
 
 from __future__ import annotations
 
+import os
 import signal
 import sys
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager, suppress
+from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
 import click
@@ -14,18 +16,26 @@ from etcdpilot.console.advice import shown
 from etcdpilot.console.groups import flag
 from etcdpilot.console.selecting.invocation import DRY_RUN, OUTPUT, Invocation, shared
 from etcdpilot.console.text import clean, more_about
-from etcdpilot.libs.saved_text import changed_lines
+from etcdpilot.files.atomic_writes import write_again
+from etcdpilot.files.user_files import as_text, read_bytes
+from etcdpilot.libs.saved_text import changed_lines, saved_like
+from etcdpilot.libs.systemd_files import ServiceUnit
+from etcdpilot.lint.starts import read
+from etcdpilot.lint.texts import Document
+from etcdpilot.lint.unparsed_lines import Unchecked
 from etcdpilot.model.advice import UNSELECTED
 from etcdpilot.model.advice_json import remedy_fields
 from etcdpilot.model.errors import SpecError
+from etcdpilot.model.inputs import LINTED_FILE
 from etcdpilot.model.units import plural
 
 if TYPE_CHECKING:
     from etcdpilot.lint.releases import Releases
-    from etcdpilot.lint.texts import Document, LintFinding
-    from etcdpilot.lint.unparsed_lines import Unchecked
+    from etcdpilot.lint.texts import LintFinding
 
 PATIENCE = 10.0  # seconds, and as many more for every 200,000 characters
+
+INSTALLED = ("/etc/systemd/", "/lib/systemd/", "/usr/lib/systemd/", "/run/systemd/")
 
 
 @click.command()
@@ -47,9 +57,7 @@ def lint(call: Invocation, files: tuple[str, ...], release: str | None, fix: boo
     parts. `-` reads standard input. Exits with 1 if something was found, and otherwise with 2 if
     etcd gets options from something that was not read.
     """
-    from etcdpilot.features.lint.input_files import absent_files, read_documents, unread_overrides
-    from etcdpilot.lint.correction_check import UnsafeCorrection
-    from etcdpilot.lint.linter import correct_texts, findings_in
+    from etcdpilot.lint.linter import UnsafeCorrection, correct_texts, findings_in
     from etcdpilot.lint.starts import read
     from etcdpilot.lint.unparsed_lines import unchecked, without_etcd
 
@@ -89,7 +97,7 @@ def lint(call: Invocation, files: tuple[str, ...], release: str | None, fix: boo
         if len(unrelated) == len(documents):
             click.echo("Nothing was checked.")
         elif found or not gaps:
-            click.echo(as_text(found, changed, suggested, fix=fix))
+            click.echo(findings_as_text(found, changed, suggested, fix=fix))
         elif not is_incomplete:
             click.echo("Nothing found in what was checked.")
     if fix and unsafe:
@@ -141,7 +149,6 @@ def wanted_releases(text: str | None) -> Releases:
 
 def write(changed: list[tuple[Document, Document]], *, yes: bool) -> None:
     from etcdpilot.console.changing.dialog import confirm
-    from etcdpilot.features.lint.input_files import require_unchanged, write_document
 
     files = [(old, new) for old, new in changed if old.name != "-"]
     if not files:
@@ -155,7 +162,7 @@ def write(changed: list[tuple[Document, Document]], *, yes: bool) -> None:
         click.echo(f"Corrected {clean(new.name)}.", err=True)
 
 
-def as_text(
+def findings_as_text(
     found: list[LintFinding],
     changed: list[tuple[Document, Document]],
     suggested: Sequence[tuple[Document, Document]] = (),
@@ -246,3 +253,91 @@ def as_document(
     ]
     corrections = {old.name: new.text for old, new in changed}
     return {"findings": findings, "corrected": corrections}
+
+
+def read_documents(names: Sequence[str]) -> list[Document]:
+    """All texts; SpecError for a file that cannot be read."""
+    by_file: dict[str, str] = {}  # each file once, however it is spelled
+    for name in names:
+        by_file.setdefault(os.path.realpath(name), name)
+    documents = [_document(name) for name in by_file.values()]
+    given = set(by_file)
+    for path in [path for document in documents for path in _environment_files(document)]:
+        if os.path.realpath(path) in given or not path.is_file():
+            continue  # a device or a pipe might never end
+        given.add(os.path.realpath(path))
+        try:
+            documents.append(_document(str(path)))
+        except SpecError:
+            continue  # it may be readable for root only, or not exist yet
+    return documents
+
+
+def _document(name: str) -> Document:
+    saved = read_bytes(name, LINTED_FILE)
+    return Document(name, as_text(saved, name), saved)
+
+
+def _environment_files(unit: Document) -> Iterator[Path]:
+    """Where the variables of a unit are: at the path that it names if the unit is installed on this
+    machine, else next to the unit. Those of a Compose file must be below its directory."""
+    for _, name in read([unit]).named_files if "env_file" in unit.text else ():
+        if not name.startswith("/") and ".." not in name:
+            yield Path(unit.name).parent / name
+    if "[Service]" not in unit.text or unit.name.endswith((".md", ".markdown", ".txt")):
+        return
+    for name in ServiceUnit([unit.text], Path(unit.name).name).environment_files:
+        is_installed = str(Path(unit.name).absolute()).startswith(INSTALLED)
+        yield Path(name) if is_installed else Path(unit.name).parent / Path(name).name
+
+
+def absent_files(documents: Sequence[Document]) -> list[str]:
+    """Name the environment files of installed units that provably do not exist."""
+    absent = []
+    for unit in documents:
+        if str(Path(unit.name).absolute()).startswith(INSTALLED):
+            for path in _environment_files(unit):
+                try:
+                    path.stat()
+                except FileNotFoundError:
+                    absent.append(str(path))
+                except OSError, ValueError:
+                    continue
+    return absent
+
+
+def unread_overrides(documents: Sequence[Document]) -> Iterator[Unchecked]:
+    """Name the files that systemd or Compose reads without being told to."""
+    given = {os.path.realpath(each.name) for each in documents}
+    for document in documents:
+        path = Path(document.name)
+        patterns = []
+        if path.suffix == ".service":
+            folders = [path.parent]
+            if str(path.absolute()).startswith(INSTALLED):
+                folders += (Path(each, "system") for each in INSTALLED)
+            patterns = [(each / f"{path.name}.d", "*.conf") for each in folders]
+        elif path.stem in ("compose", "docker-compose"):
+            patterns = [(path.parent, f"{path.stem}.override.y*ml")]
+        for other in (x for folder, pattern in patterns for x in sorted(folder.glob(pattern))):
+            if os.path.realpath(other) not in given:
+                given.add(os.path.realpath(other))
+                why = f"{other} changes it, and was not read; pass that too"
+                yield Unchecked(document.name, 1, why)
+
+
+def require_unchanged(document: Document) -> None:
+    """SpecError unless the file is still as it was read: an editor may have saved it meanwhile."""
+    if (
+        not Path(document.name).is_file()
+        or read_bytes(document.name, LINTED_FILE) != document.saved
+    ):
+        raise SpecError(
+            f"{document.name} has changed since it was read, or is not a regular file. Nothing was written.",
+            remedy="Run the same command again, with the path of a file.",
+        )
+
+
+def write_document(document: Document) -> None:
+    """Replaces the file, and keeps its mode, its owner, its byte-order mark and its line ends."""
+    write_again(Path(document.name).resolve(), saved_like(document.saved, document.text))

@@ -36,7 +36,7 @@ from etcdpilot.model.reports.diagnosis import Diagnosis
 from etcdpilot.model.reports.histories import digests_in
 from etcdpilot.model.reports.problems import ProblemList
 from etcdpilot.state.records import LAST_BACKUP
-from etcdpilot.state.sizes import record_size
+from etcdpilot.state.upkeep import record_size
 from etcdpilot.workflows.context.cluster import Cluster
 from etcdpilot.workflows.context.cluster_context import ClusterContext
 from etcdpilot.workflows.doctor.diagnose import diagnose

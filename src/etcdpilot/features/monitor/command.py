@@ -26,8 +26,7 @@ from etcdpilot.model.advice import Command, mention
 from etcdpilot.workflows.context.cluster import Cluster
 
 if TYPE_CHECKING:
-    from etcdpilot.features.monitor.scrape_config import ClientFiles
-    from etcdpilot.features.monitor.targets import MonitoredCluster
+    from etcdpilot.features.monitor.scrape_config import ClientFiles, MonitoredCluster
 
 
 @click.group(cls=Verbs)
@@ -177,7 +176,7 @@ def export(call: Invocation, listen: str, textfile: str | None, every: float) ->
 
 
 def monitored_cluster(call: Invocation) -> tuple[Cluster, MonitoredCluster]:
-    from etcdpilot.features.monitor.targets import of_cluster_file, of_external_cluster
+    from etcdpilot.features.monitor.scrape_config import of_cluster_file, of_external_cluster
 
     chosen = call.choose_cluster()
     anywhere = from_anywhere(chosen, call.external)

@@ -32,8 +32,7 @@ from etcdpilot.diagnosing.thresholds import (
     SLOW_SYNC,
     UNFINISHED_UPGRADE,
 )
-from etcdpilot.features.monitor.scrape_config import SCRAPE_SECONDS
-from etcdpilot.features.monitor.targets import MonitoredCluster
+from etcdpilot.features.monitor.scrape_config import SCRAPE_SECONDS, MonitoredCluster
 from etcdpilot.model.advice import Command, Placeholder, mention
 
 CRITICAL, WARNING = "critical", "warning"

@@ -7,8 +7,7 @@ from copy import replace
 from msgspec import Struct
 
 from etcdpilot.backups.lineage import ANOTHER_CLUSTER, REQUESTED
-from etcdpilot.backups.stream.moments import locate
-from etcdpilot.backups.stream.newest import NewestData
+from etcdpilot.backups.stream.moments import NewestData, locate
 from etcdpilot.backups.stream.point_in_time import rebuilt
 from etcdpilot.backups.verification import snapshot_named
 from etcdpilot.features.operator.conditions import timestamp

@@ -10,6 +10,7 @@ import time
 from collections import deque
 from collections.abc import AsyncIterator, Iterator
 from contextlib import asynccontextmanager, contextmanager, suppress
+from datetime import datetime
 from itertools import count
 from typing import TYPE_CHECKING, Any
 
@@ -22,7 +23,11 @@ from etcdpilot.console.selecting.endpoints import choose_cluster, opened
 from etcdpilot.console.selecting.invocation import ENDPOINTS, FILE, OUTPUT, Invocation, shared
 from etcdpilot.console.text import printable
 from etcdpilot.model.errors import ClusterFailed
+from etcdpilot.model.plans.runs import RecordedRun
+from etcdpilot.model.units import briefly
+from etcdpilot.state.directory import StateFolder
 from etcdpilot.state.records import SIZES
+from etcdpilot.state.runs import runs
 from etcdpilot.workflows.context.cluster import Cluster
 
 if TYPE_CHECKING:
@@ -78,7 +83,6 @@ class Watching:
             self._counting = asyncio.create_task(following)
 
     async def view(self) -> TopScreen:
-        from etcdpilot.features.top.activity import activity
         from etcdpilot.workflows.live.rates import used_by, view_of
         from etcdpilot.workflows.live.sampler import take_sample, with_status
 
@@ -212,3 +216,28 @@ def document_of(view: TopScreen) -> dict[str, Any]:
     for each in (document, *document["members"]):
         each |= {name: None for name, value in each.items() if value == math.inf}
     return document
+
+
+def activity(state: StateFolder, now: datetime) -> str:
+    """Empty if it has never changed the cluster from here."""
+    run = next(runs(state.root, 1), None)
+    if not (run and run.running) and (holder := state.store.holder()):
+        return holder.owner + (f", at {holder.progress}" if holder.progress else "")
+    if run is None:
+        return ""
+    if run.running:
+        return f"{run.command}{present_step(run)}, for {briefly(now - run.began)} ({run.by})"
+    since = briefly(now - (run.ended or run.began))
+    if run.interrupted:
+        return f"{run.command} was interrupted {since} ago. To finish it, run it again."
+    if run.error is not None:
+        return f"{run.command} failed {since} ago: {run.error[0]}"
+    return f"nothing now. Last: {run.command}, {since} ago ({run.by})"
+
+
+def present_step(run: RecordedRun) -> str:
+    plan = run.plans[-1] if run.plans else None
+    if plan is None or not plan.progress:
+        return ""
+    number, steps = len(plan.progress), plan.outline.steps
+    return f", step {number} of {len(steps)}: {steps[number - 1].title}"

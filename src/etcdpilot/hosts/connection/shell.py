@@ -9,11 +9,9 @@ from contextlib import asynccontextmanager, closing, suppress
 
 import asyncssh
 
-from etcdpilot.hosts.connection.connection_errors import REACHING, unreachable
 from etcdpilot.hosts.connection.login import SshLogin, log_in
-from etcdpilot.hosts.connection.login_failures import NoRootShell, quoted
-from etcdpilot.hosts.connection.preopened_shell import PreopenedShell
-from etcdpilot.hosts.connection.root_shell import Process, RootShells
+from etcdpilot.hosts.connection.login_failures import REACHING, NoRootShell, quoted, unreachable
+from etcdpilot.hosts.connection.root_shell import PreopenedShell, Process, RootShells
 from etcdpilot.hosts.connection.running_script import (
     STALLED_SECONDS,
     Printed,

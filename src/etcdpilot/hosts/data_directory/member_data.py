@@ -28,8 +28,7 @@ from etcdpilot.hosts.scripts.script_output import answers
 from etcdpilot.libs.snapshot import patches
 from etcdpilot.model.reports.starts import ListedFile, MemberLocation
 from etcdpilot.model.staged_data import NewMemberData, SwapState
-from etcdpilot.model.state.rebuild_record import JOIN_MARK, REBUILD_FILE
-from etcdpilot.model.state.written_cluster import WrittenCluster
+from etcdpilot.model.state.rebuild_record import JOIN_MARK, REBUILD_FILE, WrittenCluster
 
 PATIENCE = 600.0
 BLOCKER = "ffffffffffffffff-0000000000000000.wal"  # as in PLACES

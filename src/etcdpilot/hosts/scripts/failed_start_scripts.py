@@ -6,8 +6,7 @@ from collections.abc import Awaitable, Callable
 
 from etcdpilot.files.scripts import script_beside
 from etcdpilot.hosts.scripts.file_stamps import STAMPS
-from etcdpilot.hosts.scripts.moved_files import MOVED_FILE
-from etcdpilot.hosts.scripts.same_process import SAME_PROCESS
+from etcdpilot.hosts.scripts.inventory import CONFIGURATION
 from etcdpilot.hosts.scripts.script_output import UNLESS_KILLED
 from etcdpilot.model.reports.starts import BadFile, FileState, ListedFile, MemberLocation
 from etcdpilot.model.spec.containers import ENGINE_LOG, OWN_ENGINE
@@ -26,6 +25,72 @@ TLS_FILES = tuple(
     f"{port}{name}-file" for port in ("", "peer-") for name in ("cert", "key", "trusted-ca")
 )
 SUPERVISOR_ARGUMENTS = ("supervisorctl", "supervisord.conf", "supervised")
+
+# Finds out whether a running etcd would open the same database and WAL at its next start.
+#
+# It would not if its directory was renamed, or replaced with a copy or a link, while it ran. etcd
+# goes on writing to the files that it has open, and shows no sign of that.
+# moved_file PID DATA WAL: sets `moved` to the present path of such a file, or fails. It also fails
+# for a process that was started with another directory than DATA: that is a change of its settings.
+# For a sound member, it starts no program.
+MOVED_FILE = (
+    CONFIGURATION
+    + r"""
+has_open() {
+    for descriptor in "/proc/$1/fd"/*; do [ "$descriptor" -ef "$2" ] && return; done
+    return 1
+}
+directory_option() ( # PID, the option, its variable
+    config=$(configuration_of "$1")
+    if [ -n "$config" ]; then
+        value=$(echo "$config" | base64 -d | tr -d "\r\"'" | sed -n -E "s/ +(#.*)?$//; s/^[ {]*$2 *: *//p")
+        value=${value%,}
+    else
+        value=$(tr '\0' '\n' <"/proc/$1/cmdline" | sed -n -E -e "s/^--?$2=//p" -e "/^--?$2\$/{n;p}" | tail -n 1)
+        [ -n "$value" ] || value=$(tr '\0' '\n' <"/proc/$1/environ" | sed -n "s/^$3=//p")
+    fi
+    case $value in '' | null | '~') exit ;; /*) ;; *) value=$(readlink "/proc/$1/cwd")/${value#./} ;; esac
+    printf %s "${value%/}"
+)
+moved_file() {
+    for newest_wal in "$3"/*.wal; do :; done
+    has_open "$1" "$2/member/snap/db" && has_open "$1" "$newest_wal" && return 1
+    [ "$(directory_option "$1" data-dir ETCD_DATA_DIR)" = "${2%/}" ] || return 1
+    own_wal=$(directory_option "$1" wal-dir ETCD_WAL_DIR)
+    for descriptor in "/proc/$1/fd"/*; do
+        [ -f "$descriptor" ] && moved=$(readlink "$descriptor") || continue
+        case $moved in
+        *.tmp/0000000000000000-0000000000000000.wal) continue ;; # of a first start
+        */snap/db) expected=$2/member/snap/db ;;
+        *.wal) expected=${own_wal:-$2/member/wal}/${moved##*/} ;;
+        *) continue ;;
+        esac
+        [ "$descriptor" -ef "$expected" ] || [ "$descriptor" -ef "/proc/$1/root$expected" ] && continue
+        [ "$(readlink "$descriptor")" = "$moved" ] && return # etcd has not replaced it meanwhile
+    done
+    return 1
+} 2>/dev/null
+"""
+)
+
+# Lets a script confirm that one process ran before and after a probe.
+#
+# A process that exits loses its arguments and descriptors before it leaves /proc. Every comparison
+# with them then fails, which says nothing about the member.
+# life_of PID: sets `life` to the start of the process, in ticks of 10 ms since the boot. It is
+# empty, and the call fails, if the process is gone or has the kernel's flag PF_EXITING.
+# still_runs PID LIFE: whether this is still that process. Neither starts a program.
+SAME_PROCESS = r"""
+life_of() {
+    { read -r life <"/proc/$1/stat"; } 2>/dev/null || life=''
+    # shellcheck disable=SC2086 # it splits the fields
+    set -- ${life##*) }
+    life=''
+    [ $# -ge 20 ] && [ $(($7 & 4)) = 0 ] && life=${20}
+}
+still_runs() { life_of "$1" && [ "$life" = "$2" ]; }
+"""
+
 
 # Prints pairs of a word and a value, each ended by a NUL, and nothing for a sound member.
 # $1 data, $2 WAL, $3 user, $4 unit, $5 log file, $6 pattern of pod logs, $7 engine, $8 container;

@@ -4,7 +4,6 @@ import posixpath
 from collections.abc import Iterator, Sequence
 
 from etcdpilot.files.scripts import script_beside
-from etcdpilot.hosts.scripts.labels import LABEL
 from etcdpilot.model.spec.files import FileToWrite
 
 UNITS = "/etc/systemd/system"
@@ -133,6 +132,28 @@ beside() {
 }
 """
 )
+
+# Gives files the labels that SELinux expects. On hosts without its tools, this costs nothing.
+#
+# A file that is renamed keeps the label of the place where it was created. And a service leaves
+# systemd's own domain, which may not connect to the other members, only if its binary has the type
+# bin_t or usr_t (`corecmd_bin_domtrans` in Fedora's policy).
+# relabel [-R] PATH…: as the policy says. It is no error if a file system has no labels.
+# label_binaries PATH…: also where the policy has no type for binaries, such as below /srv.
+LABEL = r"""
+relabel() { ! command -v restorecon >/dev/null || restorecon "$@" >/dev/null 2>&1 </dev/null || :; }
+label_binaries() {
+    command -v restorecon >/dev/null || return 0
+    relabel "$@"
+    for labelled; do
+        case $(stat -c %C -- "$labelled" 2>/dev/null) in
+        *:bin_t:* | *:usr_t:*) ;;
+        *:*) chcon -h -t bin_t -- "$labelled" 2>/dev/null || : ;;
+        esac
+    done
+}
+"""
+
 
 # Also changes the owner if a previous run was interrupted before that, or if it is an empty disk.
 MAKE_DATA_DIRECTORY = (

@@ -15,9 +15,8 @@ from pathlib import Path
 from typing import TYPE_CHECKING
 
 from etcdpilot.files.user_files import digest_of
-from etcdpilot.hosts.scripts.labels import LABEL
 from etcdpilot.hosts.scripts.programs import OF_ROOT, VERSION_OF
-from etcdpilot.hosts.scripts.write import GO_TO, KEEP
+from etcdpilot.hosts.scripts.write import GO_TO, KEEP, LABEL
 from etcdpilot.releases.local_binaries import PROGRAMS
 
 if TYPE_CHECKING:

@@ -14,10 +14,9 @@ from etcdpilot.files.scripts import script_beside
 from etcdpilot.hosts.data_directory.data import data_seen
 from etcdpilot.hosts.interface import STACK, HostFacts, HostQuery
 from etcdpilot.hosts.processes import has_deleted_data, started
+from etcdpilot.hosts.scripts.failed_start_scripts import MOVED_FILE, SAME_PROCESS
 from etcdpilot.hosts.scripts.inventory import DESCRIBE, FIND, POD_PROCESS, PROPERTIES
-from etcdpilot.hosts.scripts.moved_files import MOVED_FILE
 from etcdpilot.hosts.scripts.programs import VERSION_OF
-from etcdpilot.hosts.scripts.same_process import SAME_PROCESS
 from etcdpilot.hosts.scripts.script_output import UNLESS_KILLED, Answers, pairs_in
 from etcdpilot.model.addresses import is_address
 from etcdpilot.model.spec.files import FileObservation

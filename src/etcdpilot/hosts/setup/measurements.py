@@ -1,4 +1,5 @@
-"""Measures a host: how fast its disk keeps what was written, and how far the other hosts are.
+"""Reads what a new member needs of its host, and measures the host: how fast its disk keeps what
+was written, and how far the other hosts are.
 
 `dd` prints how long one synced write took, without the time that it takes to start. The file is
 written once before, as etcd reserves its log before it uses it.
@@ -100,6 +101,8 @@ for address in $addresses; do
     say ping "$address $(ping -n -q -c 20 -i 0.05 -W 1 "$address" 2>&1)"
 done
 """
+
+
 MEASURE += FIREWALL
 
 # Accepts connections on these ports until its input ends, if systemd's tool for that exists.
@@ -177,3 +180,51 @@ def way(text: str) -> tuple[str, float | None, float | None]:
         float(average[1]) / 1000 if average else None,
         float(loss[1]) / 100 if loss else None,
     )
+
+
+# Reads what a new member needs of its host: names, addresses and directories. Changes nothing.
+
+
+# $1 the unit, $2 its user, $3 host names, $4 the directory of the releases, $5 the link to etcd;
+# then pairs of a need and a path. `write`: root creates it. `enter`: the user passes through it.
+# What it cannot find out, it leaves unsaid.
+CONDITIONS = (
+    OWN_ADDRESSES
+    + r"""
+say() { printf '%s\0' "$@"; }
+unit=$1 user=$2 names=$3 library=$4 etcd=$5
+shift 5
+existing() { until [ -e "$1/" ] || [ -z "$1" ]; do set -- "${1%/*}"; done; place=${1:-/}; }
+
+[ "$(systemctl show --value -p LoadState -- "$unit.service")" = not-found ] || say unit yes
+! id -u -- "$user" >/dev/null 2>&1 || say user yes
+[ "$(cat /proc/sys/net/ipv4/ip_nonlocal_bind 2>/dev/null)" = 1 ] || say own "$(own_addresses)"
+for name in $names; do
+    getent ahosts "$name" >/dev/null 2>&1
+    [ "$?" != 2 ] || say unresolved "$name"
+done
+
+existing "$library"
+mount=$(findmnt -n -f -d backward -o OPTIONS -T "$place" 2>/dev/null)
+case ,$mount, in *,noexec,*) say noexec "$place" ;; esac
+[ -x "$etcd" ] || say room "$(stat -f -c '%f %S' -- "$place")"
+
+while [ "$#" -gt 0 ]; do
+    existing "$2"
+    case $1 in
+    write) [ -w "$place" ] || say read-only "$place" ;;
+    enter)
+        while [ -n "$place" ]; do
+            case $(stat -L -c '%A %U %G' -- "$place") in
+            *" $user "* | d?????[xs]???*" $user") ;;
+            d????????[-T]*) say closed "$place" ;;
+            esac
+            place=${place%/*}
+        done
+        ;;
+    esac
+    shift 2
+done
+say end yes
+"""
+)

@@ -10,7 +10,7 @@ from dataclasses import dataclass, field
 
 from msgspec import Struct
 
-from etcdpilot.libs.gotemplate.escapers import printable
+from etcdpilot.libs.gotemplate.builtins import printable
 from etcdpilot.libs.gotemplate.expressions import Scope
 from etcdpilot.libs.gotemplate.fmt import sprint, verb_of
 from etcdpilot.libs.gotemplate.kinds import INTEGERS, Func

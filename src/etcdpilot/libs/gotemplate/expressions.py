@@ -7,8 +7,8 @@ from typing import NoReturn
 
 from etcdpilot.libs.gotemplate import kinds
 from etcdpilot.libs.gotemplate.builtins import BUILTINS
+from etcdpilot.libs.gotemplate.builtins import call as call_value
 from etcdpilot.libs.gotemplate.errors import ExecutionError, FunctionError
-from etcdpilot.libs.gotemplate.index_functions import call as call_value
 from etcdpilot.libs.gotemplate.kinds import Func, GoType, Kind, assignable
 from etcdpilot.libs.gotemplate.nodes import (
     Anything,

@@ -2,17 +2,21 @@
 arguments."""
 
 import math
-from collections.abc import Sequence
+import re
+from collections.abc import Iterator, Sequence
 from copy import replace
 from dataclasses import dataclass
+from decimal import Decimal
+from fractions import Fraction
 from itertools import pairwise
 from typing import Any
 
-from etcdpilot.libs.gotemplate.floats import SHORTEST, format_float
+from etcdpilot.libs.gotemplate import kinds
 from etcdpilot.libs.gotemplate.kinds import Kind
 from etcdpilot.libs.gotemplate.string_literals import (
     REPLACEMENT,
     can_backquote,
+    is_escaped_byte,
     is_valid_rune,
     quote,
     quote_rune,
@@ -38,6 +42,12 @@ _FLOAT_VERBS = "vbgGxXfFeE"
 # The address of a pointer differs from run to run in Go. A rendered file must not, so every one is
 # this.
 _ADDRESS = 0xC000000000
+
+SHORTEST = -1
+
+_FLAGS = {"#": "sharp", "0": "zero", "+": "plus", "-": "minus", " ": "space"}
+# Go takes no width or precision beyond this one.
+_LARGEST = 1_000_000
 
 
 @dataclass(slots=True)
@@ -229,3 +239,180 @@ def sprintln(values: Sequence[Value]) -> str:
 def verb_of(value: Value, verb: str) -> str:
     """One value through one verb, without flags."""
     return joined(FormatVerb(verb).argument(value))
+
+
+# Floats in Go's formats: e, f, g, x, b, with the shortest digits that read back as the same number.
+
+
+def format_float(number: float, verb: str, precision: int) -> str:
+    """As `strconv.FormatFloat`, without the sign; `verb` is one of eEfgGxXb. `precision` may be
+    SHORTEST, except for eEf. No template can get an infinite number, or NaN."""
+    size = abs(number)
+    match verb:
+        case "x" | "X":
+            text = _hexadecimal(size, precision)
+            return text.upper() if verb == "X" else text
+        case "b":
+            return _binary(size)
+        case "e" | "E" | "f":
+            return f"{size:.{precision}{verb}}"
+        case _:
+            return _general(size, verb, precision)
+
+
+def _general(size: float, verb: str, precision: int) -> str:
+    if precision != SHORTEST:
+        return f"{size:.{precision or 1}{verb}}"
+    shortest = Decimal(repr(size)).normalize()
+    exponent = shortest.adjusted()
+    # So a million from JSON prints as 1e+06, and 100000 as itself.
+    if -4 <= exponent < 6:
+        return f"{shortest:f}"
+    mark = "e" if verb == "g" else "E"
+    return f"{shortest.scaleb(-exponent):f}{mark}{exponent:+03d}"
+
+
+def _hexadecimal(size: float, precision: int) -> str:
+    """`0x1.8p+01`: one digit before the point, at least two in the exponent."""
+    if not size:
+        return f"0x0{'.' + '0' * precision if precision > 0 else ''}p+00"
+    fraction, exponent = math.frexp(size)
+    # 1.xxx as an integer with 60 bits behind the point, which holds every digit of a float.
+    mantissa, exponent = int(math.ldexp(fraction, 61)), exponent - 1
+    if 0 <= precision < 15:
+        unit = 1 << (60 - 4 * precision)
+        mantissa = round(Fraction(mantissa, unit)) * unit
+        if mantissa >> 61:
+            mantissa, exponent = mantissa >> 1, exponent + 1
+    digits = f"{mantissa & ((1 << 60) - 1):015x}"
+    digits = (
+        digits.rstrip("0") if precision == SHORTEST else digits[:precision].ljust(precision, "0")
+    )
+    return f"0x1{'.' if digits else ''}{digits}p{'-' if exponent < 0 else '+'}{abs(exponent):02d}"
+
+
+def _binary(size: float) -> str:
+    """The mantissa as an integer, and the power of two that it is multiplied by."""
+    mantissa_bits, smallest = 52, -1074
+    if not size:
+        return f"0p{smallest}"
+    exponent = max(math.frexp(size)[1] - 1 - mantissa_bits, smallest)
+    mantissa = int(math.ldexp(size, -exponent))
+    return f"{mantissa}p{'+' if exponent >= 0 else ''}{exponent}"
+
+
+# Go's `fmt.Sprintf`: reads a format and gives each verb its argument.
+
+
+def sprintf(template: str, arguments: Sequence[Value]) -> str:
+    return joined("".join(_FormatReader(template, arguments).pieces()))
+
+
+@dataclass(slots=True)
+class _FormatReader:
+    """The position in the format (`place`) and in the arguments (`index`)."""
+
+    template: str
+    arguments: Sequence[Value]
+    place: int = 0
+    index: int = 0
+    reordered: bool = False  # after an index like [2], surplus arguments cannot be recognized
+    good_index: bool = True
+    after_index: bool = False
+
+    def take(self, pattern: str) -> str:
+        """Skip what matches here, and return it."""
+        match = re.compile(pattern, re.DOTALL).match(self.template, self.place)
+        taken = match[0] if match else ""
+        self.place += len(taken)
+        return taken
+
+    def pieces(self) -> Iterator[str]:
+        yield self.take("[^%]*")
+        while self.take("%"):
+            self.good_index = True
+            verb = FormatVerb()
+            for flag in self.take("[-#0+ ]*"):
+                setattr(verb, _FLAGS[flag], True)
+            yield from self.read_width(verb)
+            yield from self.read_precision(verb)
+            yield self.apply(verb)
+            yield self.take("[^%]*")
+        if not self.reordered and (surplus := self.arguments[self.index :]):
+            texts = (sprintf("%v" if is_nothing(each) else "%T=%[1]v", [each]) for each in surplus)
+            yield f"%!(EXTRA {', '.join(texts)})"
+
+    def apply(self, verb: FormatVerb) -> str:
+        """Read the verb's letter, and format its argument."""
+        if not self.after_index:
+            self.read_index()
+        letter = self.take(".")
+        verb.letter = REPLACEMENT if is_escaped_byte(letter) else letter
+        if not letter:
+            return "%!(NOVERB)"
+        if letter == "%":
+            return "%"
+        if not self.good_index:
+            return f"%!{verb.letter}(BADINDEX)"
+        if self.index >= len(self.arguments):
+            return f"%!{verb.letter}(MISSING)"
+        if letter in "vw":
+            verb = replace(verb, sharp_v=verb.sharp, sharp=False, plus_v=verb.plus, plus=False)
+        self.index += 1
+        return verb.argument(self.arguments[self.index - 1])
+
+    def read_width(self, verb: FormatVerb) -> Iterator[str]:
+        self.read_index()
+        if not self.take(r"\*"):
+            width = self.read_number()
+            self.good_index &= not (self.after_index and width is not None)
+        elif (width := self.number_argument()) is None:
+            yield "%!(BADWIDTH)"
+        elif width < 0:
+            verb.minus = True
+        verb.width = abs(width or 0)
+
+    def read_precision(self, verb: FormatVerb) -> Iterator[str]:
+        if not self.take(r"\.(?=.)"):  # a point at the very end is a verb, and a bad one
+            return
+        self.good_index &= not self.after_index
+        self.read_index()
+        if not self.take(r"\*"):
+            verb.precision = self.read_number() or 0
+        elif (precision := self.number_argument()) is None or precision < 0:
+            yield "%!(BADPREC)"
+        else:
+            verb.precision = precision
+
+    def read_number(self) -> int | None:
+        """Read digits of the format. If the number is too large, the rest of the format is skipped,
+        as in Go."""
+        number = None
+        for digit in self.take("[0-9]*"):
+            if number and number > _LARGEST:
+                self.take(".*")
+                return None
+            number = (number or 0) * 10 + int(digit)
+        return number
+
+    def number_argument(self) -> int | None:
+        """The `*`: a width or precision that is an argument itself."""
+        self.after_index = False
+        if self.index >= len(self.arguments):
+            return None
+        value = self.arguments[self.index]
+        self.index += 1
+        if kind_of(value) not in kinds.INTEGERS:
+            return None
+        number: int = plain(value)
+        return number if -_LARGEST <= number <= _LARGEST else None
+
+    def read_index(self) -> None:
+        """`[2]`: the argument to take, counted from one."""
+        written = self.take(r"\[(?=..)[^]]*\]|\[")
+        self.reordered |= bool(written)
+        self.after_index = bool(re.fullmatch(r"\[[0-9]{1,9}\]", written))
+        if self.after_index and 1 <= (number := int(written[1:-1])) <= len(self.arguments):
+            self.index = number - 1
+        elif written:
+            self.good_index = False

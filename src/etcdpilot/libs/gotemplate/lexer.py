@@ -8,7 +8,7 @@ from enum import Enum, auto
 
 from msgspec import Struct
 
-from etcdpilot.libs.gotemplate.printf import sprintf
+from etcdpilot.libs.gotemplate.fmt import sprintf
 from etcdpilot.libs.gotemplate.string_literals import REPLACEMENT, is_escaped_byte, quote
 
 

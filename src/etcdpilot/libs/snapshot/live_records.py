@@ -12,7 +12,7 @@ from dataclasses import dataclass
 from google_crc32c import extend
 
 from etcdpilot.libs.snapshot.bbolt import BoltFile, Leaf
-from etcdpilot.libs.snapshot.crc import CrcPiece, joined
+from etcdpilot.libs.snapshot.hashes import CrcPiece, joined_crc
 from etcdpilot.libs.snapshot.mvcc import KEYS, key_bucket, record_named
 from etcdpilot.libs.snapshot.records import is_tombstone, key_value, names_and_keys
 
@@ -90,7 +90,7 @@ class LiveRecords:
         for run in self._runs:
             states = self._states[run.first : run.first + run.count]
             if DEAD not in states:
-                value = joined(value, run.checksum)
+                value = joined_crc(value, run.checksum)
             elif any(states):
                 items = (
                     item for leaf in database.leaves(bucket, run.name) for item in leaf.items()

@@ -13,8 +13,8 @@ from operator import eq
 
 from etcdpilot.libs.snapshot import bbolt
 from etcdpilot.libs.snapshot.bbolt import BRANCH, LEAF, PAGE, Corrupt, Leaf
+from etcdpilot.libs.snapshot.hashes import RECORD_SIZES
 from etcdpilot.libs.snapshot.mvcc import KEYS
-from etcdpilot.libs.snapshot.one_pass import RECORD_SIZES
 
 LARGEST_PAGE = 16 * 2**20  # with its overflow; it is held in memory
 

@@ -9,8 +9,7 @@ from etcdpilot.model.codes.consumer_codes import CONSUMER_CODES
 from etcdpilot.model.codes.explanation import Explanation
 from etcdpilot.model.codes.pod_codes import POD_CODES
 from etcdpilot.model.codes.start_codes import START_CODES
-from etcdpilot.model.codes.store_codes import STORE_CODES
-from etcdpilot.model.codes.timer_codes import TIMER_FINDINGS
+from etcdpilot.model.codes.upkeep_codes import STORE_CODES, TIMER_FINDINGS
 from etcdpilot.model.etcd.releases import FLAWS, KNOWN_BAD
 
 DIAGNOSES: dict[str, Explanation] = {

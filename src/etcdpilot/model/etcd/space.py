@@ -14,6 +14,9 @@ FREE_SHARE, FREE_BYTES = 0.45, 100 * MIB  # of the file; both must be reached
 FREE_OF_QUOTA = 0.05  # in place of FREE_BYTES if that is less, so for quotas below 2 GB
 RELIEF = 0.1  # of the quota: so much free space is worth it in a file that is nearly full
 
+# A line of 100 Mbit/s, or a disk with 2,500 reads a second: etcd reads its database page by page.
+SLOWEST_BYTES_A_SECOND = 10 * 2**20
+
 
 def is_nearly_full(size: int, quota: int | None) -> bool:
     """Never if the quota is unknown (None or 0), or switched off (negative)."""
@@ -77,3 +80,11 @@ class SpaceForecast(Struct, frozen=True):
         if self.has_alarm:
             return self.after[compaction] < FULL * self.quota
         return self.file - self.after[compaction] >= RELIEF * self.quota
+
+
+# How much longer something may take because the database is large.
+
+
+def seconds_for(size: int) -> float:
+    """To load, hash, compact or send a database of so many bytes."""
+    return size / SLOWEST_BYTES_A_SECOND

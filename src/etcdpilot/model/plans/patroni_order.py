@@ -20,8 +20,13 @@ from copy import replace
 from msgspec import Struct
 
 from etcdpilot.model.sentences import listed
-from etcdpilot.model.state.consumer_restarts import HeldPatroni
-from etcdpilot.model.state.patroni import PatroniCluster, PatroniKeys, PatroniNode, UnreadHost
+from etcdpilot.model.state.consumer_restarts import (
+    HeldPatroni,
+    PatroniCluster,
+    PatroniKeys,
+    PatroniNode,
+    UnreadHost,
+)
 
 
 class Stops(Struct, frozen=True):

@@ -1,4 +1,5 @@
-"""Computes the disk space that new data needs beside the old, which is kept.
+"""Computes the disk space that new data needs beside the old, which is kept, and says what can be
+deleted from a disk that is short of space.
 
 etcd allocates its WAL in segments of 64 MB, and always the next one in advance. With room for only
 one it starts, and crashes when that is full. A clean stop frees the spare segment.
@@ -11,9 +12,15 @@ from enum import Enum, auto
 
 from msgspec import Struct
 
+from etcdpilot.model.advice import Command, Remedy
+from etcdpilot.model.reports.copies import DataCopy
+from etcdpilot.model.units import size
+
 SEGMENT = 64_000_000
 NEW_WAL = 2 * SEGMENT
 MARGIN = 8 << 20  # raft snapshots, directories, and the first writes
+
+PRUNE = Command("backup prune")
 
 
 class Filling(Enum):
@@ -126,3 +133,36 @@ def growth_once_started(demand: RoomDemand, use: DiskUse) -> Iterator[tuple[Disk
             yield use.data, use.database
             if use.is_young:
                 yield use.wal, max(0, use.log - SEGMENT)
+
+
+def pruning(copies: tuple[DataCopy, ...], prune: Command = PRUNE) -> Command:
+    return prune.plus("--kept-copies {}", [each.name for each in copies])
+
+
+class DiskFillers(Struct, frozen=True):
+    """Holds the files of etcd on one disk that no member needs."""
+
+    host: str = ""
+    copies: tuple[DataCopy, ...] = ()
+    leftovers: tuple[tuple[str, int], ...] = ()  # path and size
+
+    def ways_to_free(self, prune: Command = PRUNE) -> Remedy:
+        """Return an empty remedy if there are none. What loses nothing comes first."""
+        lines: list[str | Command] = []
+        if self.leftovers:
+            total = size(sum(taken for _, taken in self.leftovers))
+            there = f" on {self.host}" if self.host else ""
+            lines += (
+                f"Temporary files take {total}. Unless etcd is receiving a snapshot or "
+                f"defragmenting right now, delete them{there}:",
+                Command.shell("rm -r -- {}", [path for path, _ in self.leftovers]),
+            )
+        if self.copies:
+            total = size(sum(each.storage.size or 0 for each in self.copies))
+            lines += (
+                f"Kept copies of old data take {total}:",
+                *(f"  {each.name} ({size(each.storage.size)})" for each in self.copies),
+                "To see what only they contain, and then delete them:",
+                pruning(self.copies, prune),
+            )
+        return Remedy(*lines)

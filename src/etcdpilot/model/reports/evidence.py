@@ -34,33 +34,34 @@ if TYPE_CHECKING:  # `status` imports this too, and has to be quick
     from etcdpilot.model.findings import Finding
     from etcdpilot.model.plans.plans import Plan
     from etcdpilot.model.reports.backups import Backups, MissingSchedule
-    from etcdpilot.model.reports.client_paths import GatewayAnswer, Obstacle
+    from etcdpilot.model.reports.client_paths import GatewayAnswer, NeededTunnel, Obstacle
+    from etcdpilot.model.reports.connections import (
+        LostMemberProbes,
+        OpenConnections,
+        PeerListener,
+        PortAccess,
+    )
     from etcdpilot.model.reports.contents import Contents
-    from etcdpilot.model.reports.disk_fillers import DiskFillers
+    from etcdpilot.model.reports.disk_room import DiskFillers
     from etcdpilot.model.reports.handshakes import Handshake
-    from etcdpilot.model.reports.health import Proof
+    from etcdpilot.model.reports.health_answers import Proof
     from etcdpilot.model.reports.log_events import LogEvent, RecentLog
-    from etcdpilot.model.reports.lost_member_probes import LostMemberProbes
     from etcdpilot.model.reports.member_blocks import MemberBlock
     from etcdpilot.model.reports.member_snapshots import MemberSnapshots
     from etcdpilot.model.reports.memory_kills import MemoryKills
     from etcdpilot.model.reports.moved_node import MovedNode
     from etcdpilot.model.reports.past_data import PastData
-    from etcdpilot.model.reports.peers import OpenConnections, PeerListener
     from etcdpilot.model.reports.pods import PodsEvidence
-    from etcdpilot.model.reports.port_access import PortAccess
-    from etcdpilot.model.reports.routes import NeededTunnel
     from etcdpilot.model.reports.starts import StartEvidence
     from etcdpilot.model.spec.cluster import ClusterSpec
     from etcdpilot.model.spec.managers import Manager
     from etcdpilot.model.state.auth_differences import AuthDifferences
     from etcdpilot.model.state.entrances import Entrance
     from etcdpilot.model.state.generations import Outdatedness
-    from etcdpilot.model.state.observation import HostObservation
-    from etcdpilot.model.state.open_watches import OpenWatches
+    from etcdpilot.model.state.observation import HostObservation, ReturnedMember
     from etcdpilot.model.state.operations import OpenOperation
     from etcdpilot.model.state.rebuild_record import RebuildRecord
-    from etcdpilot.model.state.returned import ReturnedMember
+    from etcdpilot.model.state.recorded_state import OpenWatches
     from etcdpilot.model.state.serials import ListFault
     from etcdpilot.model.unreachable import NoAnswer
 

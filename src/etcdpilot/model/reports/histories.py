@@ -11,7 +11,7 @@ from etcdpilot.model.reports.copies import Copies, CopyKind, DataCopy
 from etcdpilot.model.reports.evidence import ClusterEvidence
 from etcdpilot.model.reports.raft_logs import Relation
 from etcdpilot.model.sentences import listed
-from etcdpilot.model.state.returned import BEFORE
+from etcdpilot.model.state.observation import BEFORE_RESTORE
 from etcdpilot.model.units import plural
 
 type History = Copies
@@ -147,7 +147,7 @@ def names_in(history: History) -> str:
 def summary_of(history: History) -> str:
     newest, count = history[0], history[0].content.keys
     keys = "keys not counted" if count is None else plural(count, "key")
-    origin = f" ({BEFORE})" if newest.kind is CopyKind.RETURNED else ""
+    origin = f" ({BEFORE_RESTORE})" if newest.kind is CopyKind.RETURNED else ""
     return (
         f"{names_in(history)}{origin}: {keys}, last revision {newest.revision or 'unknown'}, "
         f"cluster ID {newest.cluster_id or 'unknown'}"

@@ -19,7 +19,7 @@ if TYPE_CHECKING:
     from etcdpilot.model.state.entrances import Entrance
     from etcdpilot.model.state.installed import InstalledMember
     from etcdpilot.model.state.locks import RunningChange
-    from etcdpilot.model.state.returned import ReturnedMember
+    from etcdpilot.model.state.observation import ReturnedMember
 
 
 ROLES = {"voting": "follower", "learning": "learner"}

@@ -1,5 +1,7 @@
 """Programs that use the cluster, as the cluster file lists them under `consumers`."""
 
+import hashlib
+import re
 from dataclasses import dataclass, field
 from enum import Enum
 
@@ -7,14 +9,50 @@ from msgspec import Struct
 
 from etcdpilot.model.knowledge import Absent, Known, Unknown
 from etcdpilot.model.spec.certificates import CertificateFacts
-from etcdpilot.model.spec.client_secrets import ClientSecret
 from etcdpilot.model.spec.files import FileObservation
 from etcdpilot.model.spec.logins import Ssh
+from etcdpilot.model.spec.pods import PodsSpec
+
+CA, CERTIFICATE, KEY = "ca.crt", "tls.crt", "tls.key"  # as cert-manager names them
+ENDPOINTS, USERNAME, PASSWORD = "endpoints", "username", "password"
+WORKLOAD_KINDS = {
+    "deployment": "Deployment",
+    "statefulset": "StatefulSet",
+    "daemonset": "DaemonSet",
+}
 
 NO_KUBEADM = Absent()
 # The texts of the file `waiting`.
 RELOAD_NEEDED = "etcdpilot has written new files, and the program has not read them yet.\n"
 RESTART_NEEDED = "etcdpilot has written new settings, which the program reads at its next start.\n"
+
+
+class ClientSecret(Struct, frozen=True):
+    """`pods`: of the cluster, with the namespace of the program. `owner`: the namespace and the
+    name of the cluster. `workloads`: those that read it, such as `deployment/apisix`."""
+
+    name: str
+    pods: PodsSpec
+    owner: str
+    workloads: tuple[str, ...] = ()
+
+    def __str__(self) -> str:
+        return f"{self.pods.namespace}/{self.name}"
+
+    @property
+    def folder(self) -> str:
+        """Plans show its keys as files in this folder."""
+        return f"secret/{self.name}"
+
+    def path(self, key: str) -> str:
+        return f"{self.folder}/{key}"
+
+
+def usual_secret_name(cluster: str, client: str) -> str:
+    """The name of a user may have any characters, and two may differ only in those."""
+    plain = re.sub(r"[^a-z0-9]+", "-", client.lower()).strip("-")
+    digest = "" if plain == client else hashlib.sha256(client.encode()).hexdigest()[:6]
+    return "-".join(filter(None, (cluster, "client", plain, digest)))
 
 
 class Program(Enum):

@@ -9,7 +9,7 @@ from msgspec import Struct
 
 from etcdpilot.model.spec.backups import StoreSpec
 from etcdpilot.model.spec.cluster import ClusterSpec, Directory
-from etcdpilot.model.spec.given import GivenFiles, secret_of
+from etcdpilot.model.spec.issuers import GivenFiles, secret_of
 from etcdpilot.model.spec.logins import Ssh
 
 

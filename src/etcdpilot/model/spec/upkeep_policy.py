@@ -10,9 +10,9 @@ from enum import Enum
 
 from msgspec import Struct
 
-from etcdpilot.model.advice import Command, Remedy
+from etcdpilot.model.advice import Advice, Command, Remedy
+from etcdpilot.model.findings import Severity
 from etcdpilot.model.json_values import AwareTime
-from etcdpilot.model.spec.notices import NotifySpec
 
 DAYS = ("Mon", "Tue", "Wed", "Thu", "Fri", "Sat", "Sun")
 WINDOW = re.compile(r"(?:(\w{3})(?:-(\w{3}))? )?([0-9]{2}):([0-9]{2})-([0-9]{2}):([0-9]{2})")
@@ -20,6 +20,47 @@ A_DAY = 24 * 60
 HISTORY_KEPT = timedelta(days=7)  # a problem that comes back later is a new one
 TRIES = 3  # of a repair that is not completed
 NEW_VOLUME = "a new volume"  # takes the place of a spare host, for a member in a pod
+
+
+class Event(Enum):
+    PROBLEM = "problem"
+    PROPOSAL = "proposal"
+    RECOVERY = "recovery"
+    TEST = "test"
+
+
+class NotifySpec(Struct, frozen=True):
+    """How messages are sent. Empty: not in this way."""
+
+    command: str = ""  # gets the message as JSON on stdin
+    apprise: str = ""  # path of a configuration file of apprise
+
+
+class Notice(Struct, frozen=True):
+    """`key` stays the same while the cause does. `task`: the one that has found a problem."""
+
+    event: Event
+    key: str
+    what: str
+    why: Advice = ""
+    remedy: Advice = ""
+    task: str = ""
+    severity: Severity | None = None  # of a problem, or of what a recovery leaves of it
+    deadline: AwareTime | None = None
+    at: AwareTime | None = None  # None if it is not known
+    count: int = 1  # of the findings in it
+    wordings: tuple[str, ...] = ()  # digests of the errors that were sent with this key
+
+
+class SentNotices(Struct, frozen=True):
+    """Problems and proposals that people know of."""
+
+    notices: tuple[Notice, ...] = ()
+
+    def after(self, sent: Notice) -> SentNotices:
+        others = tuple(each for each in self.notices if each.key != sent.key)
+        has_ended = sent.event is Event.RECOVERY and sent.severity is None
+        return replace(self, notices=others if has_ended else (*others, sent))
 
 
 class Action(Enum):

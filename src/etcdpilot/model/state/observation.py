@@ -15,20 +15,48 @@ from etcdpilot.model.knowledge import Absent, Known, Unknown, known_values
 from etcdpilot.model.member_refs import earlier, plain_name
 from etcdpilot.model.state.member_state import Denial
 from etcdpilot.model.state.membership import Membership
-from etcdpilot.model.state.returned import OfFormerCluster, ReturnedMember
 
-if TYPE_CHECKING:  # `status` imports this too, and has to be quick
+if TYPE_CHECKING:
     from etcdpilot.model.spec.certificates import CertificateFacts
     from etcdpilot.model.spec.cluster import MemberSpec
     from etcdpilot.model.spec.consumers import ConsumerObservation
     from etcdpilot.model.spec.files import FileObservation
     from etcdpilot.model.spec.users import AuthObservation
-    from etcdpilot.model.state.last_run import LastRun
     from etcdpilot.model.state.nodes import NodeObservation
     from etcdpilot.model.state.pods import MemberPod
+    from etcdpilot.model.state.recorded_state import LastRun
     from etcdpilot.model.state.used_certificates import UsedCertificate
 
+BEFORE_RESTORE = "from before a restore or recovery"
+
 ABSENT = Absent()
+
+
+# Members that missed a restore or a recovery, and are back with the data from before it.
+#
+# They have a former cluster ID, so they cannot join this cluster. If they are a majority of the old
+# cluster, they continue it and acknowledge writes that this cluster never gets.
+
+
+@dataclass(frozen=True, slots=True)
+class OfFormerCluster(Unknown):
+    """In place of a member's status: the etcd at its address has a former ID of this cluster."""
+
+    cluster_id: str = ""  # hex
+    has_leader: bool = False
+
+    def member(self, name: str) -> ReturnedMember:
+        return ReturnedMember(name, self.cluster_id, self.has_leader)
+
+
+class ReturnedMember(Struct, frozen=True):
+    """`name`: in the cluster file, or what its old host is called. `has_leader`: the old cluster
+    has a quorum."""
+
+    name: str
+    cluster_id: str  # hex
+    has_leader: bool = False
+    place: tuple[str, str] | None = None  # `host` and `where` of its InstalledMember, if it has one
 
 
 class Machine(Struct, frozen=True):

@@ -5,6 +5,9 @@ from contextlib import suppress
 
 from msgspec import Struct, field
 
+from etcdpilot.libs.identifiers import as_hex
+from etcdpilot.model.errors import ClusterFailed
+from etcdpilot.model.etcd.answers import MemberStatus
 from etcdpilot.model.json_values import from_json, to_json
 from etcdpilot.model.state.installed import InstalledMember
 
@@ -49,3 +52,25 @@ def rebuild_record_of(member: InstalledMember) -> RebuildRecord | None:
 def has_joined_as(member: InstalledMember, member_id: int) -> bool:
     """Tell whether a repair has given the member this ID."""
     return f"{JOIN_MARK}{member_id:x}" in member.machine.names(f"{member.data.rstrip('/')}/member")
+
+
+class WrittenCluster(Struct, frozen=True):
+    cluster_id: str  # hex
+    revision: int
+
+    def __str__(self) -> str:
+        return f"the cluster ID {self.cluster_id}, and at least revision {self.revision}"
+
+    def require_shown(self, name: str, status: MemberStatus | None) -> None:
+        """A healthy member proves nothing: it may have started with other files."""
+        if (
+            status
+            and as_hex(status.cluster_id) == self.cluster_id
+            and status.revision >= self.revision
+        ):
+            return
+        shown = f"{as_hex(status.cluster_id)} and {status.revision}" if status else "no status"
+        raise ClusterFailed(
+            f"{name} must show {self}, but shows {shown}.",
+            remedy="It may not use the new data. Stop its clients, and check its data directory and its start script.",
+        )

@@ -2,20 +2,19 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Collection, Sequence
 from copy import replace
 from datetime import datetime
 from typing import TYPE_CHECKING
 
 from msgspec import Struct
 
-from etcdpilot.model.advice import Command
+from etcdpilot.model.advice import Command, Remedy
+from etcdpilot.model.etcd.versions import Version
 from etcdpilot.model.json_values import AwareTime
-from etcdpilot.model.spec.given import NOTHING_GIVEN, GivenObservation
+from etcdpilot.model.spec.issuers import NOTHING_GIVEN, GivenObservation
 from etcdpilot.model.spec.users import UnusablePassword
 from etcdpilot.model.state.consumer_restarts import NOTHING_OWED, ConsumerRestarts
-from etcdpilot.model.state.last_run import LastRun
-from etcdpilot.model.state.open_watches import OpenWatches
 from etcdpilot.model.state.rotation import Rotation
 
 if TYPE_CHECKING:
@@ -24,7 +23,66 @@ if TYPE_CHECKING:
     from etcdpilot.model.state.restore_record import Former, ReplacedCluster, Restore
     from etcdpilot.model.state.rollout import Rollout
 
+OPEN_WATCHES_CODE = "AUTH-008"
+
 MOST_FORMER = 8  # certificates of one client
+
+
+# What is recorded about the last start of a member, so that its next start uses the same release.
+
+
+class LastRun(Struct, frozen=True):
+    """The release of a member's last start, recorded before it can start with it.
+
+    `last_index`: the position of its log, as in `Marker`.
+    """
+
+    release: Version
+    data: str = ""  # the data directory
+    programs: str = ""  # the directory that holds etcd; of local members, which run it where it is
+    last_index: int = 0
+    member_id: str = ""  # hex; the member to which `last_index` belongs
+
+
+# The members that may still serve watches to clients which have lost their access.
+#
+# etcd checks permissions only when a watch begins. So such a watch ends only with its member's
+# process.
+
+
+class OpenWatches(Struct, frozen=True):
+    """Says when access was last taken away, and which members have not started since.
+
+    `processes` has the mark of the process that each of them had then, or an empty text if that
+    could not be read. `has_revoked`: certificates were revoked, whose open connections can still do
+    all that they could before.
+    """
+
+    since: AwareTime
+    processes: tuple[tuple[str, str], ...]
+    has_revoked: bool = False
+
+    @property
+    def members(self) -> tuple[str, ...]:
+        """Name the members that are not known to have started since."""
+        return tuple(name for name, _ in self.processes)
+
+    @property
+    def subject(self) -> str:
+        """Return what tells this problem from a later one, which nobody has accepted yet."""
+        return f"{self.since:%Y%m%dT%H%M%SZ}"
+
+    def without(self, started: Collection[str]) -> OpenWatches | None:
+        """Return what is left once these members have started again, or None if nothing is."""
+        left = tuple(each for each in self.processes if each[0] not in started)
+        return OpenWatches(self.since, left, self.has_revoked) if left else None
+
+
+def how_to_end(voters: int) -> Remedy:
+    """Advise how to end the open watches of a cluster of this size."""
+    if voters in (1, 2):
+        return Remedy("End them when clients can bear a short outage:", Command("restart"))
+    return Remedy("End them when all members are healthy:", Command("apply"))
 
 
 class AuthorityKept(Struct, frozen=True):
@@ -205,3 +263,12 @@ class RecordedState(Struct, frozen=True):
         return replace(
             self, token=new.token, cluster_id=new.cluster_id, member_ids=new.member_ids, formed=True
         )
+
+
+class LostHost(Struct, frozen=True):
+    """`member_id` is that of the member which was lost with it, and empty if it had none."""
+
+    host: str
+    member: str
+    member_id: str
+    since: AwareTime

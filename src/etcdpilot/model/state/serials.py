@@ -12,7 +12,7 @@ from msgspec import Struct
 
 from etcdpilot.model.json_values import AwareTime
 from etcdpilot.model.member_refs import plain_name
-from etcdpilot.model.spec.given import OPERATOR_PAIR
+from etcdpilot.model.spec.issuers import OPERATOR_PAIR
 from etcdpilot.model.spec.revocations import serial_text
 
 if TYPE_CHECKING:

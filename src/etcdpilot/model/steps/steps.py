@@ -13,7 +13,7 @@ from etcdpilot.model.spec.files import FileSpec, LeafCertificate
 from etcdpilot.model.spec.plan_phrases import FOR_HOSTS, Wording
 from etcdpilot.model.spec.revocations import LIST_FILE
 from etcdpilot.model.state.membership import Membership, MemberState
-from etcdpilot.model.steps.adoption_steps import MoveIntoService, TryServices
+from etcdpilot.model.steps.adoption_steps import MoveInStep, MoveIntoService, NodeStep, TryServices
 from etcdpilot.model.steps.certificate_steps import (
     CertificateStep,
 )
@@ -28,10 +28,8 @@ from etcdpilot.model.steps.correction_steps import (
 )
 from etcdpilot.model.steps.member_steps import (
     MemberStep,
+    RejoinStep,
 )
-from etcdpilot.model.steps.move_in_steps import MoveInStep
-from etcdpilot.model.steps.node_steps import NodeStep
-from etcdpilot.model.steps.rejoin_steps import RejoinStep
 from etcdpilot.model.steps.release_steps import (
     ReleaseStep,
 )

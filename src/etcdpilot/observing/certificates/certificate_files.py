@@ -7,8 +7,7 @@ from pathlib import Path
 
 from msgspec import Struct
 
-from etcdpilot.files.pem_files import clean_pem, read_pem
-from etcdpilot.files.user_files import read_bytes
+from etcdpilot.files.user_files import clean_pem, read_bytes, read_pem
 from etcdpilot.libs import pem
 from etcdpilot.model.findings import Finding, Severity
 from etcdpilot.model.inputs import PEM_FILE

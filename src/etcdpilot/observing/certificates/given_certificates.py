@@ -12,9 +12,8 @@ from pathlib import Path
 
 from msgspec import Struct
 
-from etcdpilot.files.pem_files import clean_pem
 from etcdpilot.files.permissions import require_trusted
-from etcdpilot.files.user_files import UnreadableFile, read_bytes
+from etcdpilot.files.user_files import UnreadableFile, clean_pem, read_bytes
 from etcdpilot.libs import pem
 from etcdpilot.libs.pem_text import PemError, is_plain_key
 from etcdpilot.model.addresses import host_part, is_address
@@ -25,7 +24,7 @@ from etcdpilot.model.inputs import PEM_FILE
 from etcdpilot.model.spec.certificates import CertificateFacts, Purpose
 from etcdpilot.model.spec.cluster import ClusterSpec, MemberSpec
 from etcdpilot.model.spec.files import FileObservation, ProvidedFile
-from etcdpilot.model.spec.given import (
+from etcdpilot.model.spec.issuers import (
     IMPORTED,
     OPERATOR_PAIR,
     GivenFiles,

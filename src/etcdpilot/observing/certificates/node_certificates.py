@@ -7,7 +7,7 @@ from collections.abc import Iterable
 from datetime import datetime
 
 from etcdpilot.drivers.registry import driver_of
-from etcdpilot.files.pem_files import clean_pem
+from etcdpilot.files.user_files import clean_pem
 from etcdpilot.hosts.cluster_hosts import ClusterHosts
 from etcdpilot.model.errors import HostFailed, SpecError
 from etcdpilot.model.spec.cluster import ClusterSpec

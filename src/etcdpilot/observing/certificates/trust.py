@@ -11,11 +11,11 @@ from pathlib import Path
 
 from msgspec import Struct
 
-from etcdpilot.files.pem_files import read_pem
+from etcdpilot.files.user_files import read_pem
 from etcdpilot.model.errors import SpecError
 from etcdpilot.model.findings import Finding, Severity
 from etcdpilot.model.spec.cluster import ClusterSpec
-from etcdpilot.model.spec.given import GivenFiles
+from etcdpilot.model.spec.issuers import GivenFiles
 from etcdpilot.model.state.observation import Observation
 from etcdpilot.model.state.recorded_state import RecordedState
 from etcdpilot.pki.certificate_parser import rejects

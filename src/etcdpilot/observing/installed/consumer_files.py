@@ -11,9 +11,16 @@ from etcdpilot.hosts.foreign.kubeadm_config import read_config
 from etcdpilot.model.errors import HostFailed, Refused, SpecError
 from etcdpilot.model.inputs import CONSUMER_TEMPLATE
 from etcdpilot.model.knowledge import Absent, Known, Unknown
-from etcdpilot.model.spec.client_secrets import ENDPOINTS, PASSWORD, USERNAME
 from etcdpilot.model.spec.cluster import ClusterSpec
-from etcdpilot.model.spec.consumers import ConsumerObservation, ConsumerSpec, KubeadmConfig, Program
+from etcdpilot.model.spec.consumers import (
+    ENDPOINTS,
+    PASSWORD,
+    USERNAME,
+    ConsumerObservation,
+    ConsumerSpec,
+    KubeadmConfig,
+    Program,
+)
 from etcdpilot.model.spec.users import UNKNOWN_PASSWORD, UserSpec
 from etcdpilot.rendering.consumer_files import (
     default_paths,

@@ -105,7 +105,7 @@ def explain_empty_search(
     """Say what could not be asked, and lead to the data that is there. `folders` may have some."""
     from etcdpilot.observing.installed.containers import embedded_data, silent_engines
     from etcdpilot.observing.installed.lookalikes import find_lookalikes
-    from etcdpilot.observing.installed.stray_data import stray_data_advice
+    from etcdpilot.observing.installed.unmanaged import stray_data_advice
 
     reason, advice = NONE_THERE, Remedy()
     if has_engine:

@@ -1,5 +1,6 @@
 """Asks the host of an installed member what its files cannot tell. Changes nothing."""
 
+import json
 import posixpath
 import re
 from collections.abc import Sequence
@@ -7,20 +8,24 @@ from contextlib import suppress
 from copy import replace
 from itertools import product
 
-from etcdpilot.hosts.scripts.failed_start_scripts import TLS_FILES
-from etcdpilot.hosts.scripts.same_process import SAME_PROCESS
-from etcdpilot.hosts.scripts.script_output import UNLESS_KILLED, Answers, complete_answers
+from etcdpilot.files.scripts import script_beside
+from etcdpilot.hosts.scripts.failed_start_scripts import SAME_PROCESS, TLS_FILES
+from etcdpilot.hosts.scripts.script_output import UNLESS_KILLED, Answers, answers, complete_answers
 from etcdpilot.model.addresses import is_address, is_own_machine
 from etcdpilot.model.errors import EtcdpilotError, HostFailed
 from etcdpilot.model.etcd.peer_urls import urls_in
-from etcdpilot.model.spec.containers import OWN_ENGINE, TAKEN_PORT
-from etcdpilot.model.state.installed import HostInspection, InstalledMember
-from etcdpilot.observing.installed.container_views import with_container, with_inner_view
+from etcdpilot.model.spec.containers import OWN_ENGINE, TAKEN_PORT, Engine
+from etcdpilot.model.state.installed import FileRole, HostInspection, InstalledMember, NextStart
+from etcdpilot.observing.installed.containers import find_containers, parse_check
 from etcdpilot.observing.installed.etcd_processes import is_etcd
-from etcdpilot.observing.installed.next_starts import (
-    COMPARE_START,
-    next_start_from,
-    start_arguments,
+from etcdpilot.observing.installed.own_machine import client_url, is_loopback, web_urls
+from etcdpilot.observing.installed.start_needs import (
+    CHECK_NEEDS,
+    NeedKind,
+    StartNeed,
+    mismatched_keys,
+    start_needs,
+    unmet_needs,
 )
 from etcdpilot.rendering.process_options import environment_options, flag_options
 
@@ -61,6 +66,34 @@ FAILED_CONTAINERS = (
 } 2>/dev/null
 """
 )
+
+# $1 a service; then the command of Compose. Variables from the shell leave no label.
+CONFIG = OWN_ENGINE + 'x=$1; shift; timeout 25 "$@" config --hash "$x" && timeout 25 "$@" config'
+# $1 the engine, $2 the container, $3 its repository, $4 the name of its user, $5 a URL that works
+# only inside, $6 its data, $7 its image, $8 set if it has a health check; then its mounts. Data may
+# be elsewhere in those, or in one beside them.
+LOOK = r"""
+say() { printf '%s\0' "$@"; }
+engine="timeout 9 $1" name=$2 data=$6
+[ -z "$3" ] || say images "$($engine images --format '{{.Tag}}' "$3")"
+[ -z "$4" ] || say uid "$($engine cp "$name:/etc/passwd" - | tar -xO | grep "^$4:" | cut -d : -f 3)"
+[ -z "$5" ] || say inside "$($engine exec "$name" etcdctl --endpoints "$5" get '' --from-key --keys-only --limit 1 -w fields)"
+say tagged "$($engine image inspect -f '{{.Id}}' "$7")"
+[ -z "$8" ] || say state "$($engine inspect -f '{{json .State}}' "$name")"
+shift 8
+for mount; do
+    volume=${mount%/_data}
+    for each in "$mount" "$mount"/* "${volume%/*}"/*"${data#"$volume"}"; do
+        [ -d "$each/member/wal" ] && ! [ "$each" -ef "$data" ] && say data "$each"
+    done
+done
+exit 0
+"""
+
+TICKS = 100  # in a second, for the times in /proc
+# For a script that has $data, $unit, $pid, $addresses, and the `start_arguments`.
+# The process of a container is found by $inside, its first process, and a static pod's by $flag.
+COMPARE_START = CHECK_NEEDS + script_beside(__file__, "compare_start.sh")
 
 
 async def with_host_view(member: InstalledMember, *, has_shell: bool = True) -> InstalledMember:
@@ -183,3 +216,125 @@ def with_key_pairs(member: InstalledMember) -> InstalledMember:
                 if key_matches(member.machine.read(key), member.machine.read(certificate)):
                     pairs.append((certificate, key))
     return replace(member, seen=replace(member.seen, key_pairs=tuple(pairs)))
+
+
+# Asks the engine of a member what `inspect` does not tell. Changes nothing.
+
+
+async def with_container(member: InstalledMember) -> InstalledMember:
+    """Add what a new container would keep. A unit that runs one creates it at each start."""
+    engine, machine = member.engine, member.machine
+    if engine and engine.signs:
+        with suppress(HostFailed):
+            shown = await machine.run(
+                "asking Compose", CONFIG, engine.service, *engine.compose, seconds=60
+            )
+            is_same = engine.signs <= set(shown.decode(errors="replace").split())
+            return replace(member, manager=replace(engine, is_reproduced=is_same))
+    for each in find_containers(machine) if member.program.endswith(("docker", "podman")) else ():
+        if each.engine and each.engine.is_up and member.name in (each.name, each.engine.unit):
+            return replace(
+                member, seen=HostInspection(container=replace(each.engine, is_lasting=False))
+            )
+    return member
+
+
+async def with_inner_view(
+    member: InstalledMember, engine: Engine, host: HostInspection
+) -> InstalledMember:
+    """A container has its own names, addresses, users and paths. Raises HostFailed."""
+    is_closed = engine.address and all(map(is_loopback, web_urls(member, "listen-client-urls")))
+    arguments = (
+        *(engine.program, engine.unit, engine.repository if engine.has_failed else ""),
+        *("" if member.user else engine.user, client_url(member) if is_closed else ""),
+        *(member.data, engine.image, "checked" if engine.check else ""),
+        *(each.on_host for each in engine.mounts),
+    )
+    said = answers(await member.machine.run("looking into it", OWN_ENGINE + LOOK, *arguments))
+    count = re.search(r'^"Count" : (\d+)', said.first("inside"), re.MULTILINE)
+    view = HostInspection(
+        host.free_bytes,
+        addresses=engine.aliases,
+        data_folders=host.data_folders & {member.data},
+        distant_data=host.distant_data,
+        log_files=host.log_files,
+        next_start=host.next_start,
+        unused_data=tuple(sorted(set(said["data"]) - set(member.data_on_host))),
+        image_tags=tuple(said.first("images").split()),
+        keys_inside=int(count[1]) if count else None,
+    )
+    with suppress(ValueError):  # repeated looks need its present verdict
+        command = engine.check.command if engine.check else ()
+        engine = replace(engine, check=parse_check(json.loads(said.first("state")), command))
+    tagged = said.first("tagged")
+    engine = replace(engine, is_tag_moved=bool(tagged) and engine.image_id not in tagged)
+    return replace(member, manager=engine, seen=view, user=member.user or said.first("uid"))
+
+
+def start_arguments(member: InstalledMember) -> tuple[str, str, str, str, str]:
+    """Return $files and $needed, which have an item in each line, $inside, $flag and $wal."""
+    paths = dict.fromkeys((*(each.path for each in member.files), *launchers_of(member)))
+    files = "\n".join(each for each in paths if each.startswith("/"))
+    needed = "\n".join(map(str, start_needs(member)))
+    engine = member.engine or member.seen.container
+    flag = f"--name={member.name}" if member.is_static_pod else ""
+    wal = member.path("wal-dir") or f"{member.data.rstrip('/')}/member/wal"
+    return files, needed, str(engine.pid) if engine else "", flag, wal
+
+
+def launchers_of(member: InstalledMember) -> list[str]:
+    """List the files that decide more than the options of etcd, such as its user and mounts."""
+    if member.engine and member.engine.unit_file:
+        return [member.engine.unit_file]
+    roles = (FileRole.UNIT, FileRole.SHELL, FileRole.SUPERVISOR)
+    return [each.path for each in member.files if each.role in roles]
+
+
+def changed_since(moment: float, lines: list[str]) -> set[str]:
+    """Return the paths of the lines of `stat` that have a later time."""
+    stamped = (each.partition(" ") for each in lines)
+    return {path for time, _, path in stamped if float(time.replace(",", ".")) > moment}
+
+
+async def next_start_from(said: Answers, member: InstalledMember) -> NextStart | None:
+    """Return None unless the process still had a database open at the end of the look."""
+    if not (said["uses"] or said["database"]):
+        return None
+    try:
+        age = float(said.first("uptime")) - int(said.first("status").split()[19]) / TICKS
+        began = float(said.first("now")) - age
+        changed, renewed = (changed_since(began, said[each]) for each in ("changed", "renewed"))
+    except ValueError, IndexError:
+        return None
+    is_contained = member.engine or member.is_static_pod
+    needs, unmet = start_needs(member), list(unmet_needs(said))
+    is_compared = not is_contained and StartNeed(NeedKind.PROGRAM, member.program) in needs
+    if changed or renewed:
+        unmet += await mismatched_keys(member, needs)
+    is_on_host = said["uses"] and not member.data.startswith("/proc/")
+    is_self_mounting = said.first("filesystem") == "zfs"
+    return NextStart(
+        age < 0 or bool(changed),
+        uses_its_data=bool(said["uses"]),
+        other_data=said.first("database").removesuffix("/member/snap/db"),
+        fleeting=fleeting_place(member, member.data, said.first("filesystem"))
+        if said["uses"]
+        else "",
+        fleeting_wal=fleeting_place(member, member.wal, said.first("wal-filesystem")),
+        other_wal="" if is_contained else said.first("wal"),
+        manual_mount=said.first("by-hand") if is_on_host and not is_self_mounting else "",
+        unmet=tuple(unmet),
+        changed_launcher=min(changed.intersection(launchers_of(member)), default=""),
+        missing=tuple(said["missing"]),
+        is_enabled=bool(said["wanted"]) or not member.log.unit,
+        is_masked=bool(said["masked"]),
+        has_other_binary=is_compared and not said["binary"],
+    )
+
+
+def fleeting_place(member: InstalledMember, path: str, filesystem: str) -> str:
+    if member.engine and member.engine.unkept:
+        return ""  # its engine has told more
+    if filesystem in ("tmpfs", "ramfs"):
+        return f"in memory ({filesystem})"
+    return "below /tmp" if path.startswith("/tmp/") and member.log.unit else ""

@@ -12,9 +12,9 @@ from pathlib import Path
 
 from etcdpilot.etcd.endpoints import DEFAULT_PORT, HTTP2_GREETING, Endpoint, is_endpoint
 from etcdpilot.etcd.transport import dialer
-from etcdpilot.etcd.transport.auto_tls import IN_DATA_DIRECTORY, uses_auto_tls
 from etcdpilot.etcd.transport.dialer import client_hello
 from etcdpilot.etcd.transport.probe_deadlines import scaled
+from etcdpilot.etcd.transport.tls_context import IN_DATA_DIRECTORY, uses_auto_tls
 from etcdpilot.files.permissions import trusted_users
 from etcdpilot.hosts.foreign.this_machine import LocalMachine
 from etcdpilot.model.addresses import is_own_machine

@@ -2,18 +2,19 @@
 
 from __future__ import annotations
 
+import posixpath
 import re
-from collections.abc import Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
+from contextlib import suppress
 from copy import replace
 from typing import TYPE_CHECKING
 
-from etcdpilot.libs.systemd_files import ServiceUnit
+from etcdpilot.libs.systemd_files import ServiceUnit, file_variables, without_continued_comments
 from etcdpilot.model.spec.managers import Manager
 from etcdpilot.model.state.installed import FileRole, InstalledMember, LogSource, MachineAccess
 from etcdpilot.observing.installed.etcd_processes import SHELL, is_etcd, is_named_after_etcd
-from etcdpilot.observing.installed.etcd_units import unit_environment
 from etcdpilot.observing.installed.launches import UNKNOWN, Launch, launched
-from etcdpilot.observing.installed.machine_files import start_file, text_or_nothing
+from etcdpilot.observing.installed.machine_files import matching_paths, start_file, text_or_nothing
 from etcdpilot.observing.installed.wrappers import unwrap
 
 if TYPE_CHECKING:
@@ -21,6 +22,10 @@ if TYPE_CHECKING:
 
 STARTS_ETCD = re.compile(r'/etcd([-.]?v?\d[^/" ]*)?(["\s]|$)')
 NAMED_AS_MEMBER = re.compile(r"etcd([-_@.]?(server|member|node)?\d*|@.+)\.service")
+
+# Returns the text of a file on the machine of the unit, or raises FileNotFoundError.
+Read = Callable[[str], str]
+LIBRARY_FOLDERS = ("/usr/lib/systemd", "/usr/lib64/systemd", "/usr/lib/*-linux-*/systemd")
 
 
 def of_unit(
@@ -111,3 +116,24 @@ def opaque_launch(member: InstalledMember, outer: Launch) -> Launch | None:
     return replace(
         outer, words=(UNKNOWN, *flags), directory=UNKNOWN, wrapper=program, is_complete=False
     )
+
+
+def unit_environment(
+    unit: ServiceUnit, read: Read, names_in: Callable[[str], Iterable[str]]
+) -> dict[str, str]:
+    """Return its variables. `names_in` lists a directory."""
+
+    def is_before_systemd_254() -> bool:
+        patterns = (f"{folder}/libsystemd-shared-*" for folder in LIBRARY_FOLDERS)
+        libraries = (path for pattern in patterns for path in matching_paths(pattern, names_in))
+        return all(posixpath.basename(path) < "libsystemd-shared-254" for path in libraries)
+
+    def matching_texts(pattern: str) -> Iterator[str]:
+        for path in matching_paths(pattern, names_in):
+            with suppress(FileNotFoundError):
+                text = read(path)
+                shorter = without_continued_comments(text)
+                differs = file_variables(shorter) != file_variables(text)
+                yield shorter if differs and is_before_systemd_254() else text
+
+    return unit.environment(matching_texts)

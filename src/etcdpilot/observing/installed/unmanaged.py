@@ -6,9 +6,10 @@ import posixpath
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import suppress
 from copy import replace
+from typing import NamedTuple
 
 from etcdpilot.hosts.scripts.programs import NOT_OF_ROOT
-from etcdpilot.model.advice import Command, Placeholder, Word
+from etcdpilot.model.advice import Command, Placeholder, Remedy, Word
 from etcdpilot.model.errors import HostFailed
 from etcdpilot.model.etcd.etcd_options import BY_NAME
 from etcdpilot.model.spec.managers import Manager
@@ -16,10 +17,8 @@ from etcdpilot.model.spec.other_managers import Unmanaged
 from etcdpilot.model.state.installed import InstalledMember, LogSource, MachineAccess
 from etcdpilot.model.state.observation import Process
 from etcdpilot.observing.installed.etcd_processes import options_of_process
-from etcdpilot.observing.installed.last_starts import last_start
-from etcdpilot.observing.installed.launches import UNKNOWN, Launch, launched
+from etcdpilot.observing.installed.launches import UNKNOWN, Launch, last_start, launched
 from etcdpilot.observing.installed.machine_files import absolute, text_or_nothing, user_name
-from etcdpilot.observing.installed.stray_data import DiskTraces, search_disks
 from etcdpilot.observing.installed.wrappers import unwrap
 from etcdpilot.rendering.process_options import (
     configured_options,
@@ -30,6 +29,23 @@ from etcdpilot.rendering.process_options import (
 MAIN_PROCESS = 'systemctl show -p MainPID -p Transient -- "$1" 2>/dev/null || :'
 OWNERS = 'stat -c %u -- "$@" 2>/dev/null || :'
 MOST_LOGS = 8
+
+DATA_PLACES = ("/", "/root", "/opt", "/opt/etcd", "/data", "/srv", "/var/lib", "/var/lib/etcd")
+# Prints data directories, logs and start scripts. The shallow search ends in time.
+SEARCH_DATA = r"""
+disks=$(findmnt -rn -o TARGET -t ext2,ext3,ext4,xfs,btrfs,zfs,f2fs | grep -vE '^/(run/|var/lib/(docker|kubelet)|$)')
+for depth in 5 8; do
+    # shellcheck disable=SC2086 # a list, in which findmnt has escaped spaces
+    timeout 3 find / $disks -xdev -maxdepth "$depth" \( -path '/usr/*' ! -path '/usr/local*' -o -name '.?*' \
+        -o -path '/var/lib/container*' -o -name overlay2 -o -path /var/log/pods \) -prune \
+        -o -type d -path '*/member/wal' -printf 'data %U %h\0' \
+        -o -type f \( -name nohup.out -o -path '*etcd*.log' -o -path '*etcd*.out' \) ! -perm -002 \
+        -printf 'log %Ts %U %p\0' \
+        -o -type f \( -name '*.sh' -o -name rc.local -o -path '*etcd*' -perm -100 \) ! -perm -002 -size -64 \
+        -exec grep -lIE -Z '(nohup|setsid) .*(etcd|ETCD)|etcd .*& *$' {} + || [ $? != 124 ] || break
+done 2>/dev/null
+exit 0
+"""
 
 
 def of_process(machine: MachineAccess, process: Process) -> InstalledMember:
@@ -159,3 +175,53 @@ def working_directory(data: str, log: str, folders: Sequence[str]) -> str:
     ending = "/" + posixpath.normpath(data)
     fitting = [each.removesuffix(ending) or "/" for each in folders if each.endswith(ending)]
     return fitting[0] if len(fitting) == 1 else ""
+
+
+class DiskTraces(NamedTuple):
+    data: dict[str, int]  # directories, and their owners
+    logs: list[tuple[str, int]]  # the same for files; the newest comes first
+    scripts: set[str]
+
+
+def search_disks(machine: MachineAccess) -> DiskTraces:
+    traces = DiskTraces({}, [], set())
+    with suppress(HostFailed, ValueError):
+        printed = machine.ask("looking for data of etcd", SEARCH_DATA).decode(errors="replace")
+        for entry in sorted(set(printed.split("\0")), reverse=True):
+            if entry.startswith("data "):
+                _, uid, member = entry.split(" ", 2)
+                traces.data[posixpath.dirname(member)] = int(uid)
+            elif entry.startswith("log "):
+                _, _, uid, path = entry.split(" ", 3)
+                traces.logs.append((path, int(uid)))
+            elif entry:
+                traces.scripts.add(entry)
+    return traces
+
+
+def in_usual_places(machine: MachineAccess, folders: tuple[str, ...]) -> list[str]:
+    """Without options, etcd writes ./default.etcd."""
+    homes = (f"/home/{name}" for name in sorted(machine.names("/home"))[:20])
+    candidates = (
+        posixpath.join(folder, name)
+        for folder in dict.fromkeys((*folders, *DATA_PLACES, *homes))
+        for name in sorted(machine.names(folder))[:500]
+        if "etcd" in folder + name or name == "data" or folder in folders
+    )
+    return [each for each in candidates if machine.names(f"{each}/member/wal")]
+
+
+def stray_data_advice(machine: MachineAccess, *folders: str) -> Remedy:
+    """Return nothing if there is no such data. Only a host that the user has named is searched."""
+    paths = (
+        [*search_disks(machine).data] if machine.is_remote else in_usual_places(machine, folders)
+    )
+    if not paths:
+        return Remedy()
+    return Remedy(
+        f"There is data of etcd on {machine.name}, but no service for it. An etcd with another data directory starts empty.",
+        "There may be more, and this may be an old copy. See when it was last written:",
+        Command.shell("ls -l {}", [f"{each}/member/wal" for each in paths]),
+        "Unless it runs, or belongs to a container, start it with its former options and the right directory:",
+        Command.shell("etcd --data-dir DIR"),
+    )

@@ -36,7 +36,7 @@ from etcdpilot.model.reports.client_paths import (
 )
 from etcdpilot.model.reports.evidence import ClusterEvidence, MemberEvidence
 from etcdpilot.model.state.locks import printable
-from etcdpilot.observing.probes.pages import context_of, within_time
+from etcdpilot.observing.probes.metrics import context_of, within_time
 from etcdpilot.observing.probes.ports import accepts_connections, unverifying_context
 from etcdpilot.rendering.process_options import command_line_options
 

@@ -10,25 +10,31 @@ import asyncio
 import math
 import struct
 import time
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
+from contextlib import suppress
 from functools import partial, reduce
 from typing import TYPE_CHECKING
+from zlib import crc32
 
 from google_crc32c import extend
 from msgspec import Struct
 
 from etcdpilot.etcd.api.range_pages import FIRST_PAGE, Pager
-from etcdpilot.etcd.errors import Compacted, Denied, Unsupported
+from etcdpilot.etcd.errors import Compacted, Denied, NotFound, Unsupported
 from etcdpilot.etcd.keys import key_range
 from etcdpilot.etcd.transport.probe_deadlines import scaled
+from etcdpilot.hosts.concurrency import gather_all
+from etcdpilot.libs.identifiers import as_hex
 from etcdpilot.model.errors import ClusterFailed
 from etcdpilot.model.etcd.answers import MemberStatus, RangeResult
+from etcdpilot.model.etcd.capabilities import Capability
 from etcdpilot.model.etcd.comparison import (
     ALONE,
     TOO_LARGE,
     Digests,
     Effort,
     HashOfPresentKeys,
+    HashOfTables,
     LastRevision,
     comparable,
     differences,
@@ -53,6 +59,12 @@ BRIEF_SECONDS, LARGEST_FOR_BRIEF = 3.0, 256 * 2**20
 KEYS_OF_A_PAGE = 1000
 COMPACTIONS = 5  # in a row, each of which takes away the revision that was just chosen
 NUMBERS = struct.Struct("<6q")
+
+READINGS = 3
+AT_ONCE = 16  # requests to one member
+
+Entry = tuple[str, str]  # a title such as `user alice`, and what that user or role is granted
+Reading = frozenset[Entry]
 
 
 class AnsweringMember(Struct, frozen=True):
@@ -95,7 +107,6 @@ async def digests_of(
 async def digests_of_tables(members: Mapping[str, AnsweringMember], within: float) -> Digests:
     """Return digests that replace those of equal keys: if users, roles or leases differ, or could
     not be read. Only voters with a leader tell theirs."""
-    from etcdpilot.observing.members.table_digests import differing_tables
 
     voters = {
         name: (each.client, each.status)
@@ -159,7 +170,7 @@ async def hashes_at_one_revision(
 
 async def etcds_hashes(members: Mapping[str, AnsweringMember], within: float) -> Digests | None:
     """None if they cannot be compared: after a compaction meanwhile, or with etcd before 3.3."""
-    from etcdpilot.model.etcd.deadlines import seconds_for
+    from etcdpilot.model.etcd.space import seconds_for
 
     revision = min(each.status.revision for each in members.values())
     # For the revision of a compaction, etcd returns the hash that it stored then. 0 avoids that.
@@ -332,3 +343,78 @@ def checksum_of(kv: KeyValue | pb.KeyValue) -> int:
 
 def with_checksum(value: int, checksum: int) -> int:
     return int(extend(value, checksum.to_bytes(4)))
+
+
+# Compares the users, roles and leases of members that answer. No hash of keys covers them.
+#
+# etcd puts each request for users and roles into the Raft log, and the member that was asked
+# answers from its own tables when it applies that entry. So each reading is at least as new as its
+# request. Passwords cannot be compared: etcd does not tell their hashes.
+
+
+async def differing_tables(
+    members: Mapping[str, tuple[CoreClient, MemberStatus]], within: float
+) -> Mapping[str, Known[HashOfTables] | ClusterFailed]:
+    """Return a hash for each member if they differ, or else the errors of those that failed.
+
+    The tables have no revisions, and may change all the time. But an entry that one member has in
+    its first and its third reading must be in the second reading of every other member.
+    """
+    statuses = [status for _, status in members.values()]
+    has_leases = not any(Capability.LIST_LEASES.is_missing_in(each.version) for each in statuses)
+    readings: dict[str, list[Reading]] = {name: [] for name in members}
+    failed: dict[str, ClusterFailed] = {}
+
+    async def read(name: str) -> None:
+        try:
+            readings[name].append(
+                await read_tables(members[name][0], within, has_leases=has_leases)
+            )
+        except ClusterFailed as error:
+            failed[name] = error
+            del readings[name]
+
+    for _ in range(READINGS):
+        await asyncio.gather(*map(read, list(readings)))
+        disputed = disputed_entries(list(readings.values()))
+        if not disputed:
+            return failed
+
+    titles = tuple(sorted({title for title, _ in disputed}))
+    revision = min(each.revision for each in statuses)
+    hashes = {}
+    for name, own in readings.items():
+        value = crc32(repr(sorted(disputed & own[-1])).encode())
+        hashes[name] = Known(HashOfTables(value, revision, titles))
+    return {**failed, **hashes}
+
+
+def disputed_entries(readings: Sequence[Sequence[Reading]]) -> Reading:
+    """Return the entries that one member has in all its readings, and another in none."""
+    lasting = frozenset[Entry]().union(*(frozenset.intersection(*own) for own in readings))
+    seen = [frozenset[Entry]().union(*own) for own in readings]
+    return frozenset(entry for entry in lasting if any(entry not in each for each in seen))
+
+
+async def read_tables(client: CoreClient, within: float, *, has_leases: bool) -> Reading:
+    """Read the entries of one member. Leases come last, because their list needs no Raft entry."""
+    auth, entries, gate = client.auth, set[Entry](), asyncio.Semaphore(AT_ONCE)
+
+    async def read_user(user: str) -> None:
+        async with gate:
+            with suppress(NotFound):  # it was just deleted
+                roles = await auth.roles_of(user, timeout=within)
+                entries.add((f"user {user}", repr(sorted(roles))))
+
+    async def read_role(role: str) -> None:
+        async with gate:
+            with suppress(NotFound):
+                permissions = await auth.permissions_of(role, timeout=within)
+                entries.add((f"role {role}", repr(sorted(map(repr, permissions)))))
+
+    users, roles = await gather_all(auth.users(timeout=within), auth.roles(timeout=within))
+    await gather_all(*map(read_user, users), *map(read_role, roles))
+    if has_leases:
+        leases = await client.leases.list(timeout=within)
+        entries.update((f"lease {as_hex(lease)}", "") for lease in leases)
+    return frozenset(entries)

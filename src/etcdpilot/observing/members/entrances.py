@@ -184,7 +184,7 @@ async def metrics_behind(
 
     Each page names the member that it comes from.
     """
-    from etcdpilot.observing.probes.pages import metrics_at
+    from etcdpilot.observing.probes.metrics import metrics_at
 
     endpoints = []
     for entrance in entrances:
@@ -220,7 +220,7 @@ async def is_one_process(own: Endpoint, given: Endpoint, connection: ClusterConn
     The IDs alone do not prove it: etcd derives them from the peer URLs and the token, so all that
     start with the defaults have the same. The metrics come first, because they need no password.
     """
-    from etcdpilot.observing.probes.pages import metrics_at
+    from etcdpilot.observing.probes.metrics import metrics_at
 
     if await time_to_connect(own, scaled(CONNECT_SECONDS)) is None:
         return False

@@ -14,8 +14,8 @@ from functools import partial
 from etcdpilot.etcd.client import CoreClient
 from etcdpilot.etcd.cluster_connection import ClusterConnection
 from etcdpilot.etcd.endpoints import Endpoint
-from etcdpilot.etcd.transport.authorities import system_authorities
 from etcdpilot.etcd.transport.probe_deadlines import scaled
+from etcdpilot.etcd.transport.tls_context import system_authorities
 from etcdpilot.libs.identifiers import as_hex
 from etcdpilot.model.errors import SpecError
 from etcdpilot.model.etcd.answers import Alarm, AlarmType, MemberEntry
@@ -29,8 +29,7 @@ from etcdpilot.model.reports.evidence import (
 from etcdpilot.model.reports.handshakes import HandshakeOutcome
 from etcdpilot.model.spec.cluster import Roster
 from etcdpilot.model.state.member_state import Port, majority
-from etcdpilot.model.state.observation import EtcdObservation
-from etcdpilot.model.state.returned import OfFormerCluster
+from etcdpilot.model.state.observation import EtcdObservation, OfFormerCluster
 from etcdpilot.model.unreachable import NoAnswer
 from etcdpilot.observing.members import silent_members
 from etcdpilot.observing.members.client_paths import addresses_of
@@ -59,7 +58,7 @@ from etcdpilot.observing.members.raft_roles import (
 )
 from etcdpilot.observing.members.signs import with_own_signs, with_status
 from etcdpilot.observing.probes.handshake import HandshakeTarget, shake_hands
-from etcdpilot.observing.probes.pages import context_of
+from etcdpilot.observing.probes.metrics import context_of
 from etcdpilot.observing.probes.ports import accepts_connections, unverifying_context
 
 # How members are reached, by the URLs that messages show: some are behind a tunnel.

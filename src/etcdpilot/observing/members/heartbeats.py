@@ -16,7 +16,7 @@ from etcdpilot.model.errors import ClusterFailed
 from etcdpilot.model.knowledge import Known
 from etcdpilot.model.reports.evidence import MemberMetrics
 from etcdpilot.observing.members.member_status import ANSWER_SECONDS, read_a_key, time_to_answer
-from etcdpilot.observing.probes.pages import metrics_at
+from etcdpilot.observing.probes.metrics import metrics_at
 
 PAUSES = (0.0, 0.1, 0.3, 0.6)  # seconds; together etcd's default election timeout
 # The IDs that this observation has listened for in vain.

@@ -19,7 +19,7 @@ from etcdpilot.libs.identifiers import as_hex
 from etcdpilot.model.knowledge import Known, Unknown
 from etcdpilot.model.reports.evidence import Inquiry, MemberEvidence, MemberMetrics
 from etcdpilot.model.state.member_state import Port
-from etcdpilot.model.state.returned import OfFormerCluster
+from etcdpilot.model.state.observation import OfFormerCluster
 from etcdpilot.model.unreachable import NoAnswer
 from etcdpilot.observing.members.member_status import ANSWER_SECONDS, CROSSINGS, time_to_answer
 from etcdpilot.observing.members.membership import first_inquiry
@@ -191,7 +191,7 @@ async def all_metrics(
     entrances: Sequence[Entrance],
 ) -> Pages:
     """Fetch the metrics from every endpoint that has responded. They need no login."""
-    from etcdpilot.observing.probes.pages import metrics_at
+    from etcdpilot.observing.probes.metrics import metrics_at
 
     shared = {entrance.name: len(entrance.sightings) for entrance in entrances}
     awake = [

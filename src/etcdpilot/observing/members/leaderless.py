@@ -17,8 +17,13 @@ from etcdpilot.model.etcd.answers import Header, MemberList
 from etcdpilot.model.knowledge import Known
 from etcdpilot.model.state.member_state import Port
 from etcdpilot.observing.members.member_status import ANSWER_SECONDS, CROSSINGS, entries_in
-from etcdpilot.observing.probes.metrics import read_arguments
-from etcdpilot.observing.probes.pages import context_of, metrics_at, page, read_page
+from etcdpilot.observing.probes.metrics import (
+    context_of,
+    metrics_at,
+    page,
+    read_arguments,
+    read_page,
+)
 from etcdpilot.observing.probes.ports import PeerAnswer, ask_peer
 from etcdpilot.observing.probes.sockets import ports_beside
 from etcdpilot.rendering.process_options import command_line_options

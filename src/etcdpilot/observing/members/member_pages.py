@@ -22,8 +22,15 @@ from etcdpilot.observing.members.client_paths import http_apis
 from etcdpilot.observing.members.member_status import (
     LONGEST_SECONDS,
 )
-from etcdpilot.observing.probes.metrics import ahead_by, read_arguments, read_metrics
-from etcdpilot.observing.probes.pages import context_of, page, page_in, read_page
+from etcdpilot.observing.probes.metrics import (
+    ahead_by,
+    context_of,
+    page,
+    page_in,
+    read_arguments,
+    read_metrics,
+    read_page,
+)
 from etcdpilot.rendering.process_options import command_line_options
 
 CATCH_UP_SECONDS = 1.0

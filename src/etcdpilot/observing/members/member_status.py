@@ -19,9 +19,13 @@ from etcdpilot.model.etcd.versions import PATTERN as RELEASE
 from etcdpilot.model.knowledge import Known, Unknown
 from etcdpilot.model.member_refs import earlier
 from etcdpilot.model.state.member_state import Denial, DoesNotRead
-from etcdpilot.model.state.observation import EtcdObservation, LoginRefused
+from etcdpilot.model.state.observation import (
+    BEFORE_RESTORE,
+    EtcdObservation,
+    LoginRefused,
+    OfFormerCluster,
+)
 from etcdpilot.model.state.recorded_state import RecordedState
-from etcdpilot.model.state.returned import BEFORE, OfFormerCluster
 from etcdpilot.model.unreachable import NoAnswer
 from etcdpilot.observing.members.raft_roles import QUICK_BYTES, THOROUGH_BYTES, with_raft_roles
 
@@ -244,7 +248,7 @@ async def listed(
     except ClusterFailed as error:
         return unanswered(error)
     if as_hex(answer.header.cluster_id) in connection.former_ids:
-        return Unknown(f"only members {BEFORE} answer")
+        return Unknown(f"only members {BEFORE_RESTORE} answer")
     return entries_in(answer)
 
 
@@ -350,7 +354,7 @@ def of_former_cluster(
     cluster_id = as_hex(answer.cluster_id)
     if cluster_id not in connection.former_ids:
         return None
-    why = f"it runs with the data {BEFORE} (old cluster ID {cluster_id})"
+    why = f"it runs with the data {BEFORE_RESTORE} (old cluster ID {cluster_id})"
     return OfFormerCluster(why, cluster_id=cluster_id, has_leader=bool(answer.leader))
 
 

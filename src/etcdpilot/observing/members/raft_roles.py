@@ -16,7 +16,7 @@ from etcdpilot.etcd.transport.probe_deadlines import scaled
 from etcdpilot.libs.identifiers import cluster_id
 from etcdpilot.model.errors import ClusterFailed
 from etcdpilot.model.etcd.answers import MemberEntry, MemberStatus
-from etcdpilot.model.etcd.learners import HiddenLearner, can_hide_learners
+from etcdpilot.model.etcd.capabilities import HiddenLearner, can_hide_learners
 from etcdpilot.model.knowledge import Known
 from etcdpilot.model.reports.evidence import MemberEvidence
 
@@ -122,7 +122,7 @@ async def note_role_in_metrics(
     endpoint: Endpoint, status: MemberStatus, connection: ClusterConnection
 ) -> None:
     """Note whether the metrics show a learner, of a member whose status has shown a voter."""
-    from etcdpilot.observing.probes.pages import metrics_at  # with TLS and HTTP
+    from etcdpilot.observing.probes.metrics import metrics_at  # with TLS and HTTP
 
     metrics = await metrics_at(endpoint, connection, scaled(SECONDS))
     is_hidden = False

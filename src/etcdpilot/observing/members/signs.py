@@ -12,8 +12,7 @@ from etcdpilot.model.knowledge import Known, Unknown
 from etcdpilot.model.reports.evidence import MemberEvidence, MemberMetrics
 from etcdpilot.model.reports.handshakes import NOT_FOR_US, HandshakeOutcome
 from etcdpilot.model.state.member_state import Denial, DoesNotRead, Port, Signs
-from etcdpilot.model.state.observation import HostObservation
-from etcdpilot.model.state.returned import OfFormerCluster
+from etcdpilot.model.state.observation import HostObservation, OfFormerCluster
 from etcdpilot.model.unreachable import NoAnswer
 
 if TYPE_CHECKING:

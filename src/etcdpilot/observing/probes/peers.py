@@ -8,7 +8,7 @@ from etcdpilot.etcd.cluster_connection import TlsCredentials
 from etcdpilot.etcd.endpoints import Endpoint
 from etcdpilot.model.errors import SpecError
 from etcdpilot.model.knowledge import Known
-from etcdpilot.model.reports.peers import PeerListener, SigningCa
+from etcdpilot.model.reports.connections import PeerListener, SigningCa
 from etcdpilot.observing.probes.ports import ask_peer, knock, unverifying_context
 from etcdpilot.observing.probes.served_certificates import chain_at
 from etcdpilot.pki.certificate_parser import read_certificates

@@ -25,8 +25,13 @@ from etcdpilot.libs.snapshot.bbolt import BoltFile, Corrupt, NoMetaPage
 from etcdpilot.libs.snapshot.mvcc import KEYS, live_count, read_revisions
 from etcdpilot.libs.snapshot.records import fields
 from etcdpilot.libs.snapshot.samples import UNAPPLIED_ENTRIES, newest_writes
-from etcdpilot.libs.snapshot.table_values import AlarmKind, AppliedProgress, StoredMember
-from etcdpilot.libs.snapshot.tables import raft_members, read_tables
+from etcdpilot.libs.snapshot.tables import (
+    AlarmKind,
+    AppliedProgress,
+    StoredMember,
+    raft_members,
+    read_tables,
+)
 from etcdpilot.libs.wal.frames import is_blank, is_torn, last_entry_after, number, numbers_and_texts
 from etcdpilot.libs.wal.head import HEAD, owner
 from etcdpilot.libs.wal.segment import SegmentPieces
@@ -41,10 +46,14 @@ from etcdpilot.model.reports.starts import (
     StartFault,
 )
 from etcdpilot.model.units import size
-from etcdpilot.observing.starts.log_requests import ends_with_keys, is_write, writes_in
 from etcdpilot.observing.starts.read_once import ReadPiece as ReadPiece
 from etcdpilot.observing.starts.read_once import read_once
-from etcdpilot.observing.starts.stored_members import logged_members
+from etcdpilot.observing.starts.wal_contents import (
+    ends_with_keys,
+    is_write,
+    logged_members,
+    writes_in,
+)
 
 PIECE = 4 << 20
 WHOLE_DATABASE = 128 << 20  # of a larger one, only the small buckets are read

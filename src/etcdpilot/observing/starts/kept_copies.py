@@ -16,8 +16,7 @@ from etcdpilot.hosts.data_directory.kept_folders import SEARCH_KEPT, parse_surve
 from etcdpilot.hosts.scripts.failed_start_scripts import BLOCK, RunScript
 from etcdpilot.libs.identifiers import as_hex
 from etcdpilot.libs.snapshot.bbolt import Corrupt
-from etcdpilot.libs.snapshot.table_values import StoredMember
-from etcdpilot.libs.snapshot.tables import read_tables
+from etcdpilot.libs.snapshot.tables import StoredMember, read_tables
 from etcdpilot.libs.wal.head import HEAD, owner
 from etcdpilot.model.errors import HostFailed
 from etcdpilot.model.etcd.answers import MemberEntry

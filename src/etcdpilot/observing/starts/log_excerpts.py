@@ -15,8 +15,7 @@ from typing import NamedTuple
 from etcdpilot.catalog.entry import MessageKind
 from etcdpilot.catalog.log_summary import ALARMING, STACK
 from etcdpilot.catalog.lookup import LONGEST, recognise
-from etcdpilot.libs.log_formats import Envelope, LogRecord, message_of, parse_record
-from etcdpilot.libs.log_times import parse_time
+from etcdpilot.libs.log_formats import Envelope, LogRecord, message_of, parse_record, parse_time
 from etcdpilot.model.redaction import redacted
 from etcdpilot.model.reports.member_blocks import VARYING, LogExcerpt, QuotedLine
 from etcdpilot.model.unreachable import PROBE_NAME

@@ -10,7 +10,7 @@ from datetime import UTC, datetime, timedelta
 from typing import Any
 
 from etcdpilot.hosts.scripts.script_output import Answers
-from etcdpilot.libs.log_times import parse_time
+from etcdpilot.libs.log_formats import parse_time
 from etcdpilot.libs.systemd_files import ServiceUnit
 from etcdpilot.model.redaction import redacted, redacted_command
 from etcdpilot.model.reports.member_blocks import (

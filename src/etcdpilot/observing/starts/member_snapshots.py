@@ -10,7 +10,7 @@ from copy import replace
 
 from etcdpilot.hosts.scripts.failed_start_scripts import RunScript
 from etcdpilot.hosts.scripts.script_output import Answers, complete_answers, pairs_in
-from etcdpilot.hosts.scripts.snapshot_folder import DIGESTS, SURVEY
+from etcdpilot.hosts.scripts.snapshots import DIGESTS, SURVEY
 from etcdpilot.libs.identifiers import as_hex
 from etcdpilot.libs.snapshot.cluster_identity import is_of_cluster
 from etcdpilot.model.errors import HostFailed

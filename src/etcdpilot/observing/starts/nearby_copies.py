@@ -8,7 +8,7 @@ from etcdpilot.hosts.scripts.failed_start_scripts import BLOCK, READ_BLOCKS, Run
 from etcdpilot.libs.identifiers import as_hex
 from etcdpilot.libs.snapshot.bbolt import Corrupt
 from etcdpilot.libs.snapshot.samples import has_other_change
-from etcdpilot.libs.wal.origin import FIRST_FILE, LogOrigin, first_request_time, read_origin
+from etcdpilot.libs.wal.summary import FIRST_FILE, LogOrigin, first_request_time, read_origin
 from etcdpilot.model.knowledge import Known
 from etcdpilot.model.reports.copies import DataCopy
 from etcdpilot.model.reports.past_data import DataStart, Descent

@@ -5,12 +5,10 @@ from collections.abc import Collection, Sequence
 from datetime import datetime, timedelta
 
 from etcdpilot.catalog.entry import MessageKind
-from etcdpilot.catalog.log_summary import LogSummary
-from etcdpilot.catalog.safe_lines import safe_line
+from etcdpilot.catalog.log_summary import LogSummary, safe_line
 from etcdpilot.hosts.scripts.inventory import OWN_KILL
 from etcdpilot.hosts.scripts.uninstall import END_OF_LOG
-from etcdpilot.libs.log_formats import parse_record, unwrap
-from etcdpilot.libs.log_times import LogTime, parse_time
+from etcdpilot.libs.log_formats import LogTime, parse_record, parse_time, unwrap
 from etcdpilot.model.reports.log_events import LogEvent
 from etcdpilot.model.reports.member_blocks import LogExcerpt
 from etcdpilot.observing.starts.log_excerpts import TimedText, warnings_of

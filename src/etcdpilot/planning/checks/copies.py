@@ -32,7 +32,7 @@ from etcdpilot.model.reports.raft_logs import Relation
 from etcdpilot.model.sentences import listed
 from etcdpilot.model.state.member_state import majority
 from etcdpilot.model.state.membership import MemberState, Quorum
-from etcdpilot.model.state.returned import BEFORE, ReturnedMember
+from etcdpilot.model.state.observation import BEFORE_RESTORE, ReturnedMember
 from etcdpilot.model.steps.step_facts import DataEffect, affected
 from etcdpilot.model.steps.steps import DisableService, KeepCopy, Step
 from etcdpilot.planning.checks.general_checks import cut_after, preceded_by
@@ -331,7 +331,7 @@ def second_cluster_refusal(
     serving = {each.name for each in returned if each.has_leader} - affected.set_aside
     if not serving:
         return None
-    what = f"The cluster {BEFORE} has a quorum on {listed(tuple(sorted(serving)))}."
+    what = f"The cluster {BEFORE_RESTORE} has a quorum on {listed(tuple(sorted(serving)))}."
     why = "If this one started too, both would accept writes, which etcd cannot merge."
     return Refusal(what, why, Remedy("Stop the old members first.", USE_REPAIR), "REF-044")
 

@@ -13,8 +13,7 @@ from etcdpilot.model.plans.plans import PlanningInput, Refusal
 from etcdpilot.model.sentences import listed
 from etcdpilot.model.spec.cluster import ClusterSpec, MemberSpec
 from etcdpilot.model.state.membership import MemberState, Quorum
-from etcdpilot.model.state.observation import HostObservation, Observation
-from etcdpilot.model.state.returned import BEFORE
+from etcdpilot.model.state.observation import BEFORE_RESTORE, HostObservation, Observation
 from etcdpilot.model.steps.steps import MoveDataAside, RestartMember, Step, WriteFiles
 from etcdpilot.planning.checks.last_runs import last_run_of
 from etcdpilot.planning.checks.learners import upgrade_first
@@ -147,7 +146,7 @@ def lost_data(inputs: PlanningInput) -> dict[str, str]:
         if host is None or not is_down or member.name in elsewhere:
             continue
         if host.data.cluster_id in inputs.recorded.former_ids:
-            problems[member.name] = BEFORE
+            problems[member.name] = BEFORE_RESTORE
         elif owner := other_owner(inputs, member.name):
             problems[member.name] = f"that of {owner}"
         elif host.runs:

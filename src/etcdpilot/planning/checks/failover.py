@@ -1,4 +1,5 @@
-"""Keeps the primary of Patroni while members of etcd stop.
+"""Keeps the primary of Patroni while members of etcd stop, and starts a Patroni that a restore has
+held back.
 
 Patroni stops its primary if it cannot renew its lock in etcd. The restart of one member can be
 enough for that: if the answer gets lost, or if Patroni has to log in again. While its automatic
@@ -9,12 +10,19 @@ interruption, the next plan resumes the failover.
 from collections.abc import Iterable
 
 from etcdpilot.model.plans.plans import PlanningInput
-from etcdpilot.model.steps.consumer_steps import PauseFailover, ResumeFailover, UpdateConsumer
+from etcdpilot.model.steps.consumer_steps import (
+    PauseFailover,
+    RestartPatroni,
+    ResumeFailover,
+    UpdateConsumer,
+)
 from etcdpilot.model.steps.restore_steps import ProveRestored
 from etcdpilot.model.steps.step_facts import Trait
-from etcdpilot.model.steps.steps import Step
+from etcdpilot.model.steps.steps import StartMembers, Step
 
 INTERRUPTING = Trait.PAUSES_MEMBER | Trait.MAY_COST_QUORUM | Trait.INTERRUPTS_CLIENTS
+
+Steps = tuple[Step, ...]
 
 
 def with_failover_paused(inputs: PlanningInput, steps: Iterable[Step]) -> tuple[Step, ...]:
@@ -59,7 +67,27 @@ def restarts_in(steps: tuple[Step, ...], inputs: PlanningInput) -> dict[int, str
 
 def is_paused_by_us(program: str, inputs: PlanningInput) -> bool:
     """Tell whether etcdpilot has paused this consumer's failover, by the state or by its hosts."""
-    from etcdpilot.rendering.failover_note import is_noted_as_paused
+    from etcdpilot.rendering.patroni_commands import is_noted_as_paused
 
     hosts = (each for each in inputs.wanted.consumers if each.name == program)
     return program in inputs.recorded.paused or is_noted_as_paused(hosts, inputs.observed.consumers)
+
+
+def with_held_patroni_started(inputs: PlanningInput, steps: Steps) -> Steps:
+    """Add its restart to any plan that leaves etcd in service. Once tried, it waits for `apply`."""
+    held = inputs.recorded.consumer_restarts.of(inputs.wanted.known_consumers).held
+    programs = tuple(name for each in held if not each.why_left for name in each.programs)
+    is_planned = any(isinstance(step, RestartPatroni) for step in steps)
+    if programs and not is_planned and ends_in_service(inputs, steps):
+        return (*steps, RestartPatroni(programs, "an interrupted restore has held it back"))
+    return steps
+
+
+def ends_in_service(inputs: PlanningInput, steps: Steps) -> bool:
+    """Tell whether the cluster has a quorum after these steps, and no restore is to replace it."""
+    after = inputs.observed.membership
+    for step in steps:
+        after = step.after(after)
+    starts = any(isinstance(step, StartMembers) for step in steps)
+    ends = any(Trait.ENDS_CLUSTER in step.traits for step in steps)
+    return after.quorum.holds and not ends and (starts or not inputs.recorded.is_between_clusters)

@@ -19,7 +19,7 @@ from etcdpilot.model.reports.copies import CopyKind, DataCopy
 from etcdpilot.model.reports.evidence import ClusterEvidence
 from etcdpilot.model.reports.histories import differences_in
 from etcdpilot.model.sentences import listed
-from etcdpilot.model.state.returned import ReturnedMember
+from etcdpilot.model.state.observation import ReturnedMember
 from etcdpilot.model.steps.member_steps import MoveLeader
 from etcdpilot.planning.checks import copies as checks
 from etcdpilot.planning.checks.copies import AffectedMembers

@@ -22,16 +22,13 @@ from etcdpilot.model.steps.steps import StartMembers, Step
 from etcdpilot.planning.checks.adopted import program_warnings, static_pod_refusals
 from etcdpilot.planning.checks.clocks import late_clock_refusals
 from etcdpilot.planning.checks.data import empty_restart_refusals
-from etcdpilot.planning.checks.deleted_data import with_deleted_files_kept
-from etcdpilot.planning.checks.failover import with_failover_paused
-from etcdpilot.planning.checks.held_patroni import with_held_patroni_started
+from etcdpilot.planning.checks.failover import with_failover_paused, with_held_patroni_started
 from etcdpilot.planning.checks.learners import (
     learner_support_refusals,
     promotion_refusals,
     upgrade_first,
 )
 from etcdpilot.planning.checks.lifetimes import expiry_refusals, reload_warnings
-from etcdpilot.planning.checks.new_services import with_services_tried
 from etcdpilot.planning.checks.nodes import node_refusals, with_control_plane
 from etcdpilot.planning.checks.ownership import (
     foreign_cluster_refusals,
@@ -53,9 +50,10 @@ from etcdpilot.planning.checks.stops import (
     deleted_data_refusals,
     deleted_volume_refusals,
     unkept_data_warnings,
+    with_deleted_files_kept,
 )
 from etcdpilot.planning.checks.suspects import suspect_refusals
-from etcdpilot.planning.checks.systems import NEEDING, system_refusals
+from etcdpilot.planning.checks.systems import NEEDING, system_refusals, with_services_tried
 from etcdpilot.planning.checks.versions import processor_refusals
 
 Steps = tuple[Step, ...]

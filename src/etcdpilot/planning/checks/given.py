@@ -13,7 +13,13 @@ from etcdpilot.model.plans.plans import PlanningInput, Refusal
 from etcdpilot.model.sentences import listed
 from etcdpilot.model.spec.cluster import ClusterSpec
 from etcdpilot.model.spec.files import InstalledFile, ProvidedFile
-from etcdpilot.model.spec.given import OPERATOR_PAIR, GivenFiles, GivenPair, secret_of, source_name
+from etcdpilot.model.spec.issuers import (
+    OPERATOR_PAIR,
+    GivenFiles,
+    GivenPair,
+    secret_of,
+    source_name,
+)
 from etcdpilot.model.state.recorded_state import RecordedState
 from etcdpilot.model.steps.certificate_steps import CreateAuthorities
 from etcdpilot.model.steps.steps import Step

@@ -16,9 +16,9 @@ from etcdpilot.model.member_refs import MemberRole, plain_name, role_of
 from etcdpilot.model.plans.plans import PlanningInput, Refusal
 from etcdpilot.model.spec.cluster import ClusterSpec, Directory, MemberSpec
 from etcdpilot.model.spec.files import FileSpec
-from etcdpilot.model.state.last_run import LastRun
 from etcdpilot.model.state.membership import MemberState
 from etcdpilot.model.state.observation import Observation
+from etcdpilot.model.state.recorded_state import LastRun
 from etcdpilot.planning.checks.adopted import has_wrong_binary, is_as_found, is_unfit_release
 from etcdpilot.platforms.member_files import wanted_files
 from etcdpilot.platforms.registry import platform_of

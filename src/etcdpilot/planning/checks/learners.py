@@ -4,7 +4,7 @@ from collections.abc import Iterator, Sequence
 from copy import replace
 
 from etcdpilot.model.advice import Command, Remedy
-from etcdpilot.model.etcd.learners import (
+from etcdpilot.model.etcd.capabilities import (
     ADDS_A_VOTER,
     FIRST_WITH_LEARNERS,
     NEVER_VOTES,

@@ -11,7 +11,7 @@ from etcdpilot.model.sentences import listed
 from etcdpilot.model.spec import kubeadm
 from etcdpilot.model.spec.certificates import CertificateFacts
 from etcdpilot.model.state.nodes import NodeObservation
-from etcdpilot.model.steps.node_steps import RenewOnNodes, StartControlPlane, StopControlPlane
+from etcdpilot.model.steps.adoption_steps import RenewOnNodes, StartControlPlane, StopControlPlane
 from etcdpilot.model.steps.restore_steps import ProveRestored, SwitchToRestoredCluster
 from etcdpilot.model.steps.step_facts import Trait, hosts_changed_by, hosts_with_trait
 from etcdpilot.model.steps.steps import (

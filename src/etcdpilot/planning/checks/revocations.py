@@ -8,7 +8,7 @@ from etcdpilot.model.etcd.releases import RECOMMENDED, bypasses_revocation_list
 from etcdpilot.model.plans.plans import PlanningInput, Refusal
 from etcdpilot.model.spec.cluster import ClusterSpec
 from etcdpilot.planning.checks.last_runs import releases
-from etcdpilot.rendering.revocation_list import release_reads_list, users_list
+from etcdpilot.rendering.certificate_files import release_reads_list, users_list
 
 
 def unenforced_refusals(inputs: PlanningInput) -> Iterator[Refusal]:

@@ -10,11 +10,12 @@ from copy import replace
 from msgspec import Struct
 
 from etcdpilot.model.advice import Command, Remedy
-from etcdpilot.model.etcd.deleted_files import DEADLINE
+from etcdpilot.model.etcd.database_files import DEADLINE
 from etcdpilot.model.member_refs import plain_name
 from etcdpilot.model.plans.plans import PlanningInput, Refusal
 from etcdpilot.model.state.membership import Membership, MemberState
 from etcdpilot.model.steps.member_steps import PromoteLearner
+from etcdpilot.model.steps.restore_steps import KeepDeletedFiles
 from etcdpilot.model.steps.step_facts import DataEffect, Trait, affected
 from etcdpilot.model.steps.steps import Step
 from etcdpilot.platforms.registry import platform_of
@@ -147,3 +148,30 @@ def unkept_data_warnings(inputs: PlanningInput, steps: Sequence[Step]) -> Iterat
     """Warn of each member whose data ends with these steps, without a copy being kept."""
     yield from stop_warnings(steps, (*deleted_files(inputs), *deleted_volumes(inputs)))
     yield from map(no_copy_warning, sorted(affected(steps, DataEffect.DELETES)))
+
+
+def with_deleted_data(inputs: PlanningInput) -> list[str]:
+    """Name the members that run on a deleted or moved database or WAL."""
+    return [name for name, host in inputs.observed.reachable.items() if host.runs_on_deleted_data]
+
+
+def keeping_steps(inputs: PlanningInput, stopping: Sequence[str]) -> Iterator[KeepDeletedFiles]:
+    """Yield a step that rescues the deleted, open files of each stopping member that has any."""
+    for name in stopping:
+        holder = inputs.observed.reachable[name].holder_of_deleted_data
+        if holder is not None:
+            data = platform_of(inputs.wanted).data_place(inputs.wanted.machine(name))
+            yield KeepDeletedFiles(name, holder, data)
+
+
+def with_deleted_files_kept(inputs: PlanningInput, steps: tuple[Step, ...]) -> tuple[Step, ...]:
+    """Copy the deleted files that these steps would free, first: a removed member exits at once."""
+    members = inputs.observed.membership
+    names = [each.member for each in deleted_files(inputs) if needs_copy(each, steps, members)]
+    return (*keeping_steps(inputs, names), *steps)
+
+
+def deleted_data_warnings(inputs: PlanningInput) -> Iterator[Remedy]:
+    """Warn not to restart the members that run on deleted files."""
+    for name in with_deleted_data(inputs):
+        yield Remedy(f"Do not restart {name}. {DELETED}", WAY_OUT)

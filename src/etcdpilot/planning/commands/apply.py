@@ -13,10 +13,14 @@ from etcdpilot.model.steps.member_steps import RemoveMember
 from etcdpilot.model.steps.step_facts import Trait
 from etcdpilot.model.steps.steps import Step
 from etcdpilot.planning.checks import lifetimes
-from etcdpilot.planning.checks.certificates import open_peer_refusals, unaccepted_peer_refusals
+from etcdpilot.planning.checks.certificates import (
+    open_peer_refusals,
+    source_refusals,
+    source_warnings,
+    unaccepted_peer_refusals,
+)
 from etcdpilot.planning.checks.clocks import late_clock_warnings
 from etcdpilot.planning.checks.data import data_refusals, lost_warnings, place_warnings
-from etcdpilot.planning.checks.deleted_data import deleted_data_warnings
 from etcdpilot.planning.checks.files import option_refusals
 from etcdpilot.planning.checks.general_checks import plan_of
 from etcdpilot.planning.checks.given import (
@@ -29,7 +33,7 @@ from etcdpilot.planning.checks.given import (
 from etcdpilot.planning.checks.ownership import unreachable_refusals, unseen_warnings
 from etcdpilot.planning.checks.revocations import unenforced_refusals
 from etcdpilot.planning.checks.scattered import new_address_refusals
-from etcdpilot.planning.checks.sources import source_refusals, source_warnings
+from etcdpilot.planning.checks.stops import deleted_data_warnings
 from etcdpilot.planning.checks.systems import read_only_refusals, unfit_system_refusals
 from etcdpilot.planning.checks.versions import version_refusals
 from etcdpilot.planning.commands import up
@@ -43,11 +47,13 @@ from etcdpilot.planning.converge.consumers import (
     with_consumers,
 )
 from etcdpilot.planning.converge.differences import file_changes
-from etcdpilot.planning.converge.drift import drift_warnings
-from etcdpilot.planning.converge.encryption import tls_migration_refusals, tls_migration_warnings
-from etcdpilot.planning.converge.existing_cluster import change_steps
+from etcdpilot.planning.converge.encryption import (
+    first_renewal,
+    tls_migration_refusals,
+    tls_migration_warnings,
+)
+from etcdpilot.planning.converge.existing_cluster import change_steps, drift_warnings
 from etcdpilot.planning.converge.kubeadm_config import kubeadm_updates, kubeadm_warnings
-from etcdpilot.planning.converge.last_certificates import first_renewal
 from etcdpilot.planning.converge.membership import (
     ABSENT,
     changes_client_urls,

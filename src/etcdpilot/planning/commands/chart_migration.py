@@ -13,7 +13,7 @@ from etcdpilot.model.spec.pods import CLUSTER_LABEL
 from etcdpilot.model.state.member_state import described
 from etcdpilot.model.state.membership import MemberState
 from etcdpilot.model.state.old_chart import KEEP_NAMES, UPGRADE_HOOK, OldChart
-from etcdpilot.model.steps.move_in_steps import CopyTokenKey, RetireOldPod, SwitchService, TryAlias
+from etcdpilot.model.steps.adoption_steps import CopyTokenKey, RetireOldPod, SwitchService, TryAlias
 from etcdpilot.model.steps.steps import SaveSnapshot, Step
 from etcdpilot.planning.checks.general_checks import plan_of
 from etcdpilot.planning.checks.given import given_refusals

@@ -10,7 +10,7 @@ from copy import replace
 
 from etcdpilot.libs.identifiers import as_hex
 from etcdpilot.model.advice import Command, Remedy
-from etcdpilot.model.etcd.learners import HiddenLearner
+from etcdpilot.model.etcd.capabilities import HiddenLearner
 from etcdpilot.model.plans.plans import Plan, PlannedStep, PlanningInput, Refusal
 from etcdpilot.model.sentences import listed
 from etcdpilot.model.spec.cluster import ClusterSpec, MemberSpec, RosterEntry

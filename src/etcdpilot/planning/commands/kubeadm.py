@@ -10,7 +10,7 @@ from etcdpilot.model.plans.plans import Plan, PlanningInput, Refusal
 from etcdpilot.model.spec import kubeadm
 from etcdpilot.model.spec.cluster import ClusterSpec
 from etcdpilot.model.state.membership import MemberState
-from etcdpilot.model.steps.node_steps import StartControlPlane, StopControlPlane
+from etcdpilot.model.steps.adoption_steps import StartControlPlane, StopControlPlane
 from etcdpilot.model.steps.steps import StartMembers, Step, StopMembers
 from etcdpilot.planning.checks import nodes
 from etcdpilot.planning.checks.data import data_refusals, lost_data, lost_warnings, once_others_run

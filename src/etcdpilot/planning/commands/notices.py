@@ -14,8 +14,7 @@ from etcdpilot.model.advice import UNSELECTED, Advice, Command, Remedy, rendered
 from etcdpilot.model.findings import Severity
 from etcdpilot.model.reports.maintenance import OpenProblem
 from etcdpilot.model.reports.problems import ProblemList
-from etcdpilot.model.spec.notices import Event, Notice, SentNotices
-from etcdpilot.model.spec.upkeep_policy import Proposal
+from etcdpilot.model.spec.upkeep_policy import Event, Notice, Proposal, SentNotices
 from etcdpilot.model.units import roughly, time_text
 
 WAITS = " A change waits for your consent."

@@ -10,7 +10,7 @@ from msgspec import Struct
 
 from etcdpilot.model.plans.plans import Plan
 from etcdpilot.model.staged_data import SwapState
-from etcdpilot.model.steps.node_steps import StartControlPlane, StopControlPlane
+from etcdpilot.model.steps.adoption_steps import StartControlPlane, StopControlPlane
 from etcdpilot.model.steps.restore_steps import BlockStarts, CancelRestore
 from etcdpilot.model.steps.steps import StopMembers
 from etcdpilot.planning.checks.general_checks import plan_on_files

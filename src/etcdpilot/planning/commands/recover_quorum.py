@@ -18,7 +18,7 @@ from etcdpilot.model.plans.plans import PlanningInput, Refusal
 from etcdpilot.model.reports.survivors import RECOVER_DATA
 from etcdpilot.model.sentences import listed
 from etcdpilot.model.state.member_state import Standing, majority
-from etcdpilot.model.state.returned import BEFORE
+from etcdpilot.model.state.observation import BEFORE_RESTORE
 from etcdpilot.model.unreachable import NoAnswer
 from etcdpilot.planning.checks.data import lost_data
 from etcdpilot.planning.checks.ownership import shared_reason, unreachable_by_cause
@@ -180,11 +180,11 @@ def no_data_refusal(inputs: PlanningInput, verb: str, lost: tuple[str, ...]) -> 
     restore = Remedy("Restore the newest backup:", LOST_DATA.command.option("--lost", *gone))
     what = f"No member of {inputs.wanted.name} has data in its data directory."
     if earlier := [name for name in members_with_former_data(inputs) if name not in lost]:
-        what = f"The members of {inputs.wanted.name} have only data {BEFORE}."
+        what = f"The members of {inputs.wanted.name} have only data {BEFORE_RESTORE}."
         commands = (
             command_with_lost(inputs, verb, lost).option("--member", name) for name in earlier
         )
-        keeping = f"Or go back to the members' data {BEFORE}, if that was a mistake:"
+        keeping = f"Or go back to the members' data {BEFORE_RESTORE}, if that was a mistake:"
         restore = Remedy(restore, keeping, *commands)
     has_host = not inputs.wanted.names <= gone.keys()
     return Refusal(

@@ -37,7 +37,7 @@ from etcdpilot.planning.commands.rotation import (
     owes_final_backup,
 )
 from etcdpilot.planning.converge.consumers import consumer_warnings, updates_due
-from etcdpilot.planning.converge.last_certificates import has_last_certificates, last_renewal_plan
+from etcdpilot.planning.converge.encryption import has_last_certificates, last_renewal_plan
 from etcdpilot.planning.converge.members import voting
 from etcdpilot.planning.converge.returned import returned_names, returned_refusals, stop_steps
 from etcdpilot.planning.converge.services import newer_bundle

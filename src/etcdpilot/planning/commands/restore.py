@@ -41,12 +41,11 @@ from etcdpilot.model.steps.steps import (
 from etcdpilot.planning.checks import nodes
 from etcdpilot.planning.checks.certificates import authority_steps
 from etcdpilot.planning.checks.data import set_aside
-from etcdpilot.planning.checks.deleted_data import keeping_steps
 from etcdpilot.planning.checks.files import all_changes
 from etcdpilot.planning.checks.general_checks import OptOuts, plan_of
+from etcdpilot.planning.checks.stops import keeping_steps
 from etcdpilot.planning.commands.replace_data import Replacement, replace_data
-from etcdpilot.planning.commands.restore_input import RestoreInput
-from etcdpilot.planning.commands.restore_refusals import restore_refusals
+from etcdpilot.planning.commands.restore_refusals import RestoreInput, restore_refusals
 from etcdpilot.planning.commands.restore_warnings import restore_warnings
 from etcdpilot.planning.converge.consumer_restarts import with_consumer_restarts
 from etcdpilot.planning.converge.members import is_used_again, needs_binary, voting

@@ -6,7 +6,7 @@ from collections.abc import Iterator
 from copy import replace
 
 from etcdpilot.model.advice import Advice, Command, Remedy
-from etcdpilot.model.etcd.deleted_files import DEADLINE
+from etcdpilot.model.etcd.database_files import DEADLINE
 from etcdpilot.model.reports.kept_copies import label_of, short_name, split_name
 from etcdpilot.model.reports.way_back import way_to_cancel
 from etcdpilot.model.sentences import listed
@@ -14,11 +14,11 @@ from etcdpilot.model.spec.cluster import ClusterSpec
 from etcdpilot.model.state.restore_record import V2_IS_MISSING, RestoreSource
 from etcdpilot.model.state.upgrade_first import UPGRADE_FIRST
 from etcdpilot.planning.checks.certificates import authority_steps
-from etcdpilot.planning.checks.deleted_data import with_deleted_data
 from etcdpilot.planning.checks.learners import upgrade_first
 from etcdpilot.planning.checks.scattered import moved_members
-from etcdpilot.planning.checks.v2_api import serving_v2
-from etcdpilot.planning.commands.restore_input import RestoreInput
+from etcdpilot.planning.checks.stops import with_deleted_data
+from etcdpilot.planning.checks.versions import serving_v2
+from etcdpilot.planning.commands.restore_refusals import RestoreInput
 from etcdpilot.planning.converge.consumer_restarts import restart_warnings
 from etcdpilot.planning.converge.returned import returned_warnings
 from etcdpilot.platforms.registry import platform_of

@@ -52,8 +52,8 @@ from etcdpilot.planning.converge.consumers import (
     updates_of_phase,
     without_settings,
 )
+from etcdpilot.planning.converge.encryption import has_last_certificates, last_renewal_plan
 from etcdpilot.planning.converge.existing_cluster import last_successor
-from etcdpilot.planning.converge.last_certificates import has_last_certificates, last_renewal_plan
 from etcdpilot.planning.converge.members import without_member
 from etcdpilot.planning.converge.membership import is_added_by_others
 from etcdpilot.planning.converge.schedule import without_timer_steps

@@ -10,9 +10,9 @@ from copy import replace
 from etcdpilot.model.plans.plans import Plan, PlanningInput
 from etcdpilot.model.spec.cluster import ClusterSpec, MemberSpec
 from etcdpilot.model.spec.files import Files, FileSpec, Text
-from etcdpilot.model.state.last_run import LastRun
 from etcdpilot.model.state.membership import MemberState, Quorum
 from etcdpilot.model.state.observation import HostObservation
+from etcdpilot.model.state.recorded_state import LastRun
 from etcdpilot.model.steps.certificate_steps import IssueOperatorCertificate
 from etcdpilot.model.steps.step_facts import Trait
 from etcdpilot.model.steps.steps import InstallBinaries, StartMembers, Step, WriteFiles

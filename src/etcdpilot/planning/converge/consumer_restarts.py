@@ -19,7 +19,7 @@ from etcdpilot.model.steps.consumer_steps import (
 )
 from etcdpilot.model.steps.restore_steps import ProveRestored, SwitchToRestoredCluster
 from etcdpilot.model.steps.steps import StartMembers, Step
-from etcdpilot.planning.checks.held_patroni import ends_in_service
+from etcdpilot.planning.checks.failover import ends_in_service
 from etcdpilot.planning.converge.consumers import updates_due
 
 Steps = tuple[Step, ...]

@@ -32,14 +32,14 @@ from etcdpilot.planning.converge.consumer_needs import (
     settings_now,
 )
 from etcdpilot.planning.converge.encryption import PeerScheme, needs_tls_migration, peer_schemes
-from etcdpilot.rendering.client_secrets import secret_differs
 from etcdpilot.rendering.consumer_commands import checks_only_service
-from etcdpilot.rendering.consumer_copies import copy_of, is_of_user
 from etcdpilot.rendering.consumer_files import (
     access_of,
     combined_file,
     consumer_files,
+    copy_of,
     default_paths,
+    is_of_user,
     named_paths,
 )
 from etcdpilot.rendering.consumer_settings import (
@@ -48,7 +48,7 @@ from etcdpilot.rendering.consumer_settings import (
     read_settings,
     with_settings,
 )
-from etcdpilot.rendering.consumers import ConsumerAccess
+from etcdpilot.rendering.consumers import ConsumerAccess, secret_differs
 
 
 def reachable(inputs: PlanningInput) -> Iterator[tuple[ConsumerSpec, ConsumerObservation]]:

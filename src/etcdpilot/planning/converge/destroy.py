@@ -9,7 +9,7 @@ from collections.abc import Iterator
 from typing import assert_never
 
 from etcdpilot.model.advice import Command, Remedy
-from etcdpilot.model.etcd.deleted_files import DEADLINE
+from etcdpilot.model.etcd.database_files import DEADLINE
 from etcdpilot.model.knowledge import Absent, Known, Unknown
 from etcdpilot.model.plans.plans import Plan, PlanningInput, Refusal
 from etcdpilot.model.sentences import listed

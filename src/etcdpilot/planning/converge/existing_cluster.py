@@ -4,6 +4,7 @@ from collections.abc import Iterator
 from copy import replace
 
 from etcdpilot.libs.identifiers import as_hex
+from etcdpilot.model.advice import Advice, Remedy
 from etcdpilot.model.etcd.answers import MemberEntry
 from etcdpilot.model.knowledge import Known
 from etcdpilot.model.member_refs import retired
@@ -11,9 +12,9 @@ from etcdpilot.model.plans.plans import PlanningInput
 from etcdpilot.model.spec.cluster import ClusterSpec
 from etcdpilot.model.spec.files import Files, FileSpec
 from etcdpilot.model.spec.revocations import RevocationList
-from etcdpilot.model.state.last_run import LastRun
 from etcdpilot.model.state.membership import MemberState
 from etcdpilot.model.state.observation import HostObservation, Observation
+from etcdpilot.model.state.recorded_state import LastRun
 from etcdpilot.model.steps.member_steps import MoveLeader, UpdateMember
 from etcdpilot.model.steps.steps import InstallBinaries, MoveData, Step, StopMembers, WriteFiles
 from etcdpilot.planning.checks.adopted import cannot_start_as_found, is_as_found
@@ -24,7 +25,6 @@ from etcdpilot.planning.checks.last_runs import as_it_was, behind, files_as_they
 from etcdpilot.planning.checks.lifetimes import ABOUT_TO_EXPIRE, renewals_first, renewals_of_leaving
 from etcdpilot.planning.checks.versions import install_steps, preparing_steps
 from etcdpilot.planning.converge import encryption, services
-from etcdpilot.planning.converge.drift import with_reverts
 from etcdpilot.planning.converge.members import leftovers, membership_steps, needs_binary, voting
 from etcdpilot.planning.converge.revocations import revoking_steps, without_lists
 from etcdpilot.platforms.registry import platform_of
@@ -333,3 +333,34 @@ def restart_reasons(inputs: PlanningInput, changes: Files) -> dict[str, str]:
         if name in inputs.wanted.names and state in (MemberState.VOTING, MemberState.LEARNING):
             reasons[name] = services.reason_to_restart(inputs, name, changes.get(name, ()))
     return {name: reason for name, reason in reasons.items() if reason}
+
+
+def with_reverts(inputs: PlanningInput, changes: Files) -> Files:
+    """Add the files whose writing reverts the drift of working members.
+
+    A member that is down gets its objects when it starts. An open operation is finished first, so
+    that no restart comes between its steps.
+    """
+    if inputs.recorded.has_open_operation:
+        return changes
+    platform, changes = platform_of(inputs.wanted), dict(changes)
+    for member, host in inputs.observed.with_hosts(inputs.wanted.members):
+        is_voting = inputs.observed.membership.state_of(member.name) is MemberState.VOTING
+        if is_voting and any(not each.may_be_old for each in platform.drift(host)):
+            changed = changes.get(member.name, ())
+            reverting = filter(platform.reverts_drift, inputs.files[member.name])
+            changes[member.name] = (*changed, *(x for x in reverting if x not in changed))
+    return changes
+
+
+def drift_warnings(inputs: PlanningInput) -> Iterator[Advice]:
+    """Name each edited object once, although all members see those that they share."""
+    platform = platform_of(inputs.wanted)
+    hosts = (host for _, host in inputs.observed.with_hosts(inputs.wanted.members))
+    for drift in dict.fromkeys(each for host in hosts for each in platform.drift(host)):
+        if drift.may_be_old:
+            yield Remedy(drift.sentence, platform.way_to_release(drift))
+        elif inputs.recorded.has_open_operation:
+            yield f"{drift.sentence} It is reverted after the open operation."
+        else:
+            yield f"{drift.sentence} This plan reverts that."

@@ -8,8 +8,7 @@ from collections.abc import Iterable, Iterator, Sequence
 from copy import replace
 
 from etcdpilot.libs.identifiers import as_hex
-from etcdpilot.model.etcd.capabilities import Capability
-from etcdpilot.model.etcd.learners import HiddenLearner
+from etcdpilot.model.etcd.capabilities import Capability, HiddenLearner
 from etcdpilot.model.knowledge import Known
 from etcdpilot.model.member_refs import MemberRole, plain_name, retired, role_of
 from etcdpilot.model.plans.plans import PlanningInput

@@ -13,8 +13,7 @@ from etcdpilot.model.knowledge import Known
 from etcdpilot.model.plans.plans import PlanningInput, Refusal
 from etcdpilot.model.sentences import listed
 from etcdpilot.model.state.membership import MemberState
-from etcdpilot.model.state.observation import DataObservation, HostObservation
-from etcdpilot.model.state.returned import BEFORE
+from etcdpilot.model.state.observation import BEFORE_RESTORE, DataObservation, HostObservation
 from etcdpilot.model.steps.steps import DisableService, Step
 from etcdpilot.planning.checks.data import set_aside
 from etcdpilot.planning.checks.stopped import is_started
@@ -42,14 +41,14 @@ def stop_steps(inputs: PlanningInput) -> Iterator[Step]:
     """Yield the steps that stop and disable the members with data from before a restore."""
     for name in returned_names(inputs):
         if is_started(inputs.wanted, inputs.observed.reachable[name]):
-            yield DisableService(name, because=f"it belongs to the cluster {BEFORE}")
+            yield DisableService(name, because=f"it belongs to the cluster {BEFORE_RESTORE}")
 
 
 def set_aside_steps(inputs: PlanningInput) -> Iterator[Step]:
     """Yield the steps that stop members with data from before a restore, and rename that data."""
     yield from stop_steps(inputs)
     for name in returned_names(inputs):
-        yield set_aside(inputs.wanted, name, f"it is {BEFORE}")
+        yield set_aside(inputs.wanted, name, f"it is {BEFORE_RESTORE}")
 
 
 def once_set_aside(inputs: PlanningInput) -> PlanningInput:
@@ -76,7 +75,7 @@ def returned_refusals(inputs: PlanningInput) -> Iterator[Refusal]:
     for name in returned_names(inputs):
         if pid := platform_of(inputs.wanted).started_by_hand(inputs.observed.reachable[name]):
             yield Refusal(
-                f"{name} runs with the data {BEFORE}, and etcdpilot cannot stop it.",
+                f"{name} runs with the data {BEFORE_RESTORE}, and etcdpilot cannot stop it.",
                 "It was started by hand, not by systemd.",
                 Remedy(
                     f"Stop it on {inputs.wanted.machine(name).host}, then run this again:",
@@ -91,7 +90,7 @@ def returned_warnings(inputs: PlanningInput) -> Iterator[str]:
     """Warn that members are back with data from before a restore, which will be set aside."""
     if names := returned_names(inputs):
         yield (
-            f"{listed(names)} {'is' if len(names) == 1 else 'are'} back with the data {BEFORE}. Writes that the old "
+            f"{listed(names)} {'is' if len(names) == 1 else 'are'} back with the data {BEFORE_RESTORE}. Writes that the old "
             f"cluster has accepted since then are not in {inputs.wanted.name}. They are only in the data that is "
             f"{platform_of(inputs.wanted).wording.data_is_kept_in_place}."
         )

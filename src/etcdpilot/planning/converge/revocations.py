@@ -36,8 +36,8 @@ from etcdpilot.model.steps.member_steps import RemoveMember
 from etcdpilot.model.steps.steps import Step, WriteFiles
 from etcdpilot.planning.checks.files import with_files
 from etcdpilot.platforms.ownership import is_a_strangers
+from etcdpilot.rendering.certificate_files import can_have_list, list_file, list_path, wanted_list
 from etcdpilot.rendering.process_options import options_in_force
-from etcdpilot.rendering.revocation_list import can_have_list, list_file, list_path, wanted_list
 
 
 def list_on(member: MemberSpec, host: HostObservation) -> RevocationList | None:

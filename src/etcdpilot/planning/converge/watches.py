@@ -12,7 +12,7 @@ from etcdpilot.model.advice import Advice, Remedy
 from etcdpilot.model.plans.plans import PlanningInput
 from etcdpilot.model.sentences import listed
 from etcdpilot.model.state.membership import Membership, MemberState
-from etcdpilot.model.state.open_watches import OpenWatches, how_to_end
+from etcdpilot.model.state.recorded_state import OpenWatches, how_to_end
 from etcdpilot.model.steps.certificate_steps import RevokeCertificates
 from etcdpilot.model.steps.member_steps import MoveLeader
 from etcdpilot.model.steps.step_facts import Trait, hosts_with_trait

@@ -7,9 +7,9 @@ from dataclasses import dataclass
 from etcdpilot.model.next_step import USE_REPAIR
 from etcdpilot.model.plans.plans import Plan, PlanningInput, Refusal
 from etcdpilot.model.state.membership import MemberState
-from etcdpilot.model.steps.member_steps import AddLearner
-from etcdpilot.model.steps.rejoin_steps import (
+from etcdpilot.model.steps.member_steps import (
     AddEmptyMember,
+    AddLearner,
     AwaitVote,
     EmptyVolume,
     RecreateMember,

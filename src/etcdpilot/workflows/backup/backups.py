@@ -50,9 +50,9 @@ from etcdpilot.releases.binaries import provide
 from etcdpilot.releases.local_binaries import HERE, require_exec_mount
 from etcdpilot.state.directory import StateFolder, root_without_file, state_home
 from etcdpilot.state.last_backup import add_mark, marks_of, note_backup, note_damage, note_marks
-from etcdpilot.state.places import DRILL
 from etcdpilot.state.records import SAVED_CLUSTER
 from etcdpilot.state.schedules import JobKind, note_scheduled_run
+from etcdpilot.state.store import DRILL
 from etcdpilot.workflows.change.outdated_copies import HINT_SECONDS, find_outdatedness
 from etcdpilot.workflows.change.state_in_backups import keep_state_copy
 from etcdpilot.workflows.context.backup_stores import (

@@ -15,9 +15,9 @@ from etcdpilot.files.atomic_writes import writing
 from etcdpilot.libs.salvage.common_records import (
     RecordDifferences,
     compare_records,
+    differing_entries,
     write_corrected,
 )
-from etcdpilot.libs.salvage.common_tables import differing_entries
 from etcdpilot.libs.snapshot.bbolt import BoltFile
 from etcdpilot.libs.snapshot.mvcc import live_count, read_revisions, records
 from etcdpilot.libs.snapshot.records import key_value, revision_of

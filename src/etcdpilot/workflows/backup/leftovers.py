@@ -10,9 +10,8 @@ from etcdpilot.files.scratch import delete_abandoned
 from etcdpilot.model.errors import EtcdpilotError
 from etcdpilot.state.directory import StateFolder
 from etcdpilot.state.lock import locked, this_process
-from etcdpilot.state.places import DRILL, FETCHED, FETCHING, RECOVERY
 from etcdpilot.state.restores import delete_copies, unfinished
-from etcdpilot.state.store import RecordDirectory
+from etcdpilot.state.store import DRILL, FETCHED, FETCHING, RECOVERY, RecordDirectory
 from etcdpilot.workflows.backup.drill import CLUSTER_FILE, remove_temporary_cluster
 
 PREVIEW_SECONDS = 3600  # the preview of a recovery copies data without the lock

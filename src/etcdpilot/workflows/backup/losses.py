@@ -6,7 +6,7 @@ from copy import replace
 from datetime import UTC, datetime
 from pathlib import Path
 
-from etcdpilot.backups.stream.newest import NewestData
+from etcdpilot.backups.stream.moments import NewestData
 from etcdpilot.libs.identifiers import as_hex
 from etcdpilot.libs.snapshot.values import Manifest
 from etcdpilot.model.advice import Command, Remedy
@@ -21,7 +21,7 @@ from etcdpilot.model.reports.member_snapshots import time_in
 from etcdpilot.model.state.restore_record import Restore, RestoreSource
 from etcdpilot.planning.checks.data import lost_data, other_owner
 from etcdpilot.planning.commands.recover_quorum import members_with_former_data
-from etcdpilot.state.places import RECOVERY
+from etcdpilot.state.store import RECOVERY
 from etcdpilot.workflows.change.gate import STORE_SECONDS
 from etcdpilot.workflows.context.cluster_context import ClusterContext
 from etcdpilot.workflows.context.copy_sites import sites_of

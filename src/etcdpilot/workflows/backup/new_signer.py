@@ -6,12 +6,10 @@ from datetime import UTC, datetime
 
 from etcdpilot.backups.catalogue import list_backups, manifest_bytes
 from etcdpilot.backups.interface import NotThere, SnapshotStore, files_in
-from etcdpilot.backups.keyring import Keyring
+from etcdpilot.backups.keyring import Keyring, authenticity_of, signed
 from etcdpilot.backups.lineage import Lineage
-from etcdpilot.backups.signatures import authenticity_of, signed
 from etcdpilot.backups.stream.chains import content_of
-from etcdpilot.backups.stream.protection import SegmentKeys
-from etcdpilot.backups.stream.segments import BadSegment, folder_of_chains, parsed
+from etcdpilot.backups.stream.segments import BadSegment, SegmentKeys, folder_of_chains, parsed
 from etcdpilot.model.errors import Refused, SpecError
 from etcdpilot.model.reports.backups import FORK_ADVICE
 from etcdpilot.model.spec.backups import BackupKeys

@@ -14,8 +14,8 @@ from etcdpilot.etcd.cluster_connection import ClusterConnection
 from etcdpilot.etcd.endpoints import Endpoint
 from etcdpilot.kube.interface import ExecOutcome
 from etcdpilot.model.errors import ClusterFailed
-from etcdpilot.model.etcd.deadlines import seconds_for
 from etcdpilot.model.etcd.revisions import RevisionFloor
+from etcdpilot.model.etcd.space import seconds_for
 from etcdpilot.model.spec.cluster import ClusterSpec
 from etcdpilot.model.spec.pods import BINARIES
 from etcdpilot.model.state.observation import Process

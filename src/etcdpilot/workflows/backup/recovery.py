@@ -24,8 +24,8 @@ from etcdpilot.model.advice import Command
 from etcdpilot.model.code_names import NO_MEMBER_HAS_DATA
 from etcdpilot.model.consent import NO_CONSENT, Consent
 from etcdpilot.model.errors import Refused
-from etcdpilot.model.etcd.commits import may_delay_commits
 from etcdpilot.model.etcd.comparison import Effort
+from etcdpilot.model.etcd.database_files import may_delay_commits
 from etcdpilot.model.member_refs import plain_name
 from etcdpilot.model.plans.plans import Plan, PlanningInput
 from etcdpilot.model.reports.clearance import Clearance, PlannedLoss

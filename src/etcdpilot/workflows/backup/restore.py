@@ -14,7 +14,7 @@ from etcdpilot.backups.catalogue import StoredBackups
 from etcdpilot.backups.directory import looks_unmounted
 from etcdpilot.backups.interface import StorePair
 from etcdpilot.backups.plain_snapshot import BackupInput
-from etcdpilot.backups.stream.newest import NewestData
+from etcdpilot.backups.stream.moments import NewestData
 from etcdpilot.backups.verification import snapshot_named
 from etcdpilot.libs.snapshot.values import Manifest
 from etcdpilot.model.advice import Command, Remedy

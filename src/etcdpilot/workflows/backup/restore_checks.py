@@ -11,7 +11,7 @@ from etcdpilot.backups.interface import SnapshotStore, StorePair
 from etcdpilot.backups.lineage import REQUESTED, Lineage, UnclearLineage, timeline_of
 from etcdpilot.backups.state_labels import has_former_cas, newest_label, successors
 from etcdpilot.backups.stream.chains import Chain, Chains
-from etcdpilot.backups.stream.newest import NewestData
+from etcdpilot.backups.stream.moments import NewestData
 from etcdpilot.backups.stream.segments import segment_name
 from etcdpilot.backups.verification import (
     UnclearLatest,

@@ -21,8 +21,7 @@ from etcdpilot.drivers.data_place import DataPlace
 from etcdpilot.hosts.concurrency import cancel_all
 from etcdpilot.libs.snapshot.bbolt import BoltFile
 from etcdpilot.libs.snapshot.samples import newest_writes
-from etcdpilot.libs.snapshot.table_values import StoredMember
-from etcdpilot.libs.snapshot.tables import read_progress
+from etcdpilot.libs.snapshot.tables import StoredMember, read_progress
 from etcdpilot.model.errors import EtcdpilotError, HostFailed
 from etcdpilot.model.record_conflicts import RecordConflict
 from etcdpilot.model.reports.copies import (
@@ -42,8 +41,8 @@ from etcdpilot.model.state.old_logs import LogEnd
 from etcdpilot.observing import restore_source
 from etcdpilot.observing.starts.data_copies import end_of_log
 from etcdpilot.planning.repair.source import SourceCandidates
-from etcdpilot.state.places import RECOVERY
 from etcdpilot.state.restores import keep_fetched, last_restore, recovery_folder
+from etcdpilot.state.store import RECOVERY
 from etcdpilot.state.store_patience import store_patience
 from etcdpilot.workflows.backup.cross_check import CrossCheck, compare_writes
 from etcdpilot.workflows.backup.member_salvage import TERMS, MemberSalvage, SalvageTerms, Tell

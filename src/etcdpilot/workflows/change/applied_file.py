@@ -12,7 +12,7 @@ from etcdpilot.model.errors import Refused, SpecError
 from etcdpilot.model.spec.cluster import ClusterSpec, FileText
 from etcdpilot.model.state.generations import OTHER_RETENTION, AppliedFile, SettingChange, Settings
 from etcdpilot.model.state.retention import Retention, with_retention_of
-from etcdpilot.planning.checks.applied_files import after_applying, differences, in_force
+from etcdpilot.planning.checks.outdated import after_applying, differences, in_force
 from etcdpilot.planning.repair.goal import distrusted, with_values, without_pending_edits
 from etcdpilot.state.directory import LockedState, StateFolder
 from etcdpilot.state.generations import keep_file, kept_file

@@ -10,7 +10,7 @@ from copy import replace
 
 from etcdpilot.clusterfile.settings import settings_of
 from etcdpilot.model.plans.plans import Plan, PlanningInput
-from etcdpilot.planning.checks.applied_files import differences, is_tunable
+from etcdpilot.planning.checks.outdated import differences, is_tunable
 from etcdpilot.planning.commands.up import start_before_edits
 from etcdpilot.planning.converge.side_effects import configures
 from etcdpilot.workflows.change.applied_retention import recorded_file

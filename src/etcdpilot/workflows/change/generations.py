@@ -36,7 +36,7 @@ from etcdpilot.model.state.generations import (
 from etcdpilot.model.state.retention import RETENTION_KEYS, Retention, with_retention_of
 from etcdpilot.model.steps.steps import SaveSnapshot
 from etcdpilot.observing.generations import ANSWER_SECONDS, HostGenerations
-from etcdpilot.planning.checks.applied_files import after_applying, as_begun
+from etcdpilot.planning.checks.outdated import after_applying, as_begun
 from etcdpilot.rendering.marker import generation_path
 from etcdpilot.state.adoptions import forget_adopted
 from etcdpilot.state.generations import digests_of_parts, note_had

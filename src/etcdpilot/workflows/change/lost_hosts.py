@@ -20,7 +20,7 @@ from etcdpilot.libs.identifiers import as_hex
 from etcdpilot.model.errors import EtcdpilotError
 from etcdpilot.model.knowledge import Known, Unknown
 from etcdpilot.model.member_refs import MemberRole, plain_name, role_of
-from etcdpilot.model.state.lost_hosts import LostHost
+from etcdpilot.model.state.recorded_state import LostHost
 from etcdpilot.state.records import LOST_HOSTS
 
 if TYPE_CHECKING:

@@ -142,7 +142,7 @@ def needed_edits(
     if digest_of(file) == applied.digest or has_had(context.state, file.path, applied):
         return ()
     from etcdpilot.clusterfile.settings import settings_of
-    from etcdpilot.planning.checks.applied_files import makes_edits, missing_edits
+    from etcdpilot.planning.checks.outdated import makes_edits, missing_edits
 
     edits, edited = missing_edits(settings_of(file.text), applied), context.wanted.file or file
     if context.wanted.abilities.follows_manager:
@@ -157,7 +157,7 @@ def is_reverted(file: FileText, applied: AppliedFile) -> bool:
     from etcdpilot.clusterfile.settings import settings_of
     from etcdpilot.clusterfile.yamltree import NotYaml
     from etcdpilot.files.git_history import versions_since
-    from etcdpilot.planning.checks.applied_files import missing_edits
+    from etcdpilot.planning.checks.outdated import missing_edits
 
     for text in versions_since(Path(file.path), applied.made.at):
         with suppress(NotYaml):

@@ -16,7 +16,7 @@ from etcdpilot.model.state.generations import AppliedFile, SettingChange
 from etcdpilot.model.steps.step_facts import Trait
 from etcdpilot.observing.clock import SystemClock
 from etcdpilot.observing.generations import read_generations
-from etcdpilot.planning.checks.applied_files import differences, edit_lines, missing_edits
+from etcdpilot.planning.checks.outdated import differences, edit_lines, missing_edits
 from etcdpilot.planning.converge.side_effects import configures
 from etcdpilot.state.directory import LockedState, StateFolder
 from etcdpilot.state.generations import has_had

@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING
 from etcdpilot.libs.identifiers import as_hex
 from etcdpilot.model.plans.plans import PlanningInput
 from etcdpilot.model.spec.cluster import ClusterSpec
-from etcdpilot.model.spec.given import KEY_IS_OUTSIDE
+from etcdpilot.model.spec.issuers import KEY_IS_OUTSIDE
 from etcdpilot.model.spec.revocations import EMPTY_LIST
 from etcdpilot.model.state.membership import MemberState
 from etcdpilot.model.state.recorded_state import RecordedState
@@ -49,7 +49,7 @@ async def look(context: ClusterContext, recorded: RecordedState | None = None) -
     """
     from etcdpilot.observing.members.cluster import observe
     from etcdpilot.platforms.member_files import all_files, last_certificates
-    from etcdpilot.rendering.revocation_list import with_lists_to_read
+    from etcdpilot.rendering.certificate_files import with_lists_to_read
     from etcdpilot.rendering.schedule import kept_schedules
     from etcdpilot.workflows.change.revocation_records import with_whole_list
 

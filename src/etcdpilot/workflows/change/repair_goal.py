@@ -16,13 +16,13 @@ from etcdpilot.model.reports.diagnosis import Diagnosis
 from etcdpilot.model.reports.starts import StartFault
 from etcdpilot.model.state.generations import SettingChange
 from etcdpilot.model.state.observation import Observation
-from etcdpilot.planning.checks.applied_files import differences
 from etcdpilot.planning.checks.data import (
     crashing_members,
     data_elsewhere,
     lost_data,
     of_other_clusters,
 )
+from etcdpilot.planning.checks.outdated import differences
 from etcdpilot.planning.converge import side_effects
 from etcdpilot.planning.converge.members import voting
 from etcdpilot.planning.repair.goal import (

@@ -22,8 +22,8 @@ from etcdpilot.model.etcd.space import DEFAULT_QUOTA
 from etcdpilot.model.etcd.versions import Version
 from etcdpilot.model.spec.cluster import ClusterSpec, MemberSpec
 from etcdpilot.model.state.generations import SettingChange
-from etcdpilot.planning.checks.applied_files import is_tunable
 from etcdpilot.planning.checks.new_data import is_too_small
+from etcdpilot.planning.checks.outdated import is_tunable
 from etcdpilot.workflows.change.pod_edits import needs_of_pods
 from etcdpilot.workflows.change.purposes import OF_MACHINE, PendingEdits
 

@@ -16,8 +16,7 @@ from etcdpilot.workflows.context.machines import left_machines
 
 if TYPE_CHECKING:
     from etcdpilot.model.spec.cluster import MemberSpec
-    from etcdpilot.model.state.observation import HostObservation
-    from etcdpilot.model.state.returned import ReturnedMember
+    from etcdpilot.model.state.observation import HostObservation, ReturnedMember
     from etcdpilot.workflows.context.cluster_context import ClusterContext
 
 HOST_SECONDS = 10.0

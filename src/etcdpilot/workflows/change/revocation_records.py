@@ -10,11 +10,10 @@ from etcdpilot.model.spec.revocations import RevocationList, union
 from etcdpilot.model.state.serials import Serials
 from etcdpilot.planning.converge import revocations
 from etcdpilot.platforms.member_files import all_files
-from etcdpilot.rendering.revocation_list import can_have_list
-from etcdpilot.state.clients import issued_clients
+from etcdpilot.rendering.certificate_files import can_have_list
+from etcdpilot.state.clients import issued_clients, recorded_serials
 from etcdpilot.state.directory import StateFolder
 from etcdpilot.state.records import CLIENTS, REVOKED, SERIALS
-from etcdpilot.state.serials import recorded_serials
 
 
 def with_whole_list(state: StateFolder, inputs: PlanningInput) -> PlanningInput:

@@ -20,10 +20,11 @@ from etcdpilot.model.errors import HostFailed
 from etcdpilot.model.knowledge import Known
 from etcdpilot.model.member_refs import retired
 from etcdpilot.model.plans.plans import Plan, Refusal
-from etcdpilot.model.reports.disk_fillers import PRUNE, DiskFillers
 from etcdpilot.model.reports.disk_room import (
     MARGIN,
     NEW_WAL,
+    PRUNE,
+    DiskFillers,
     DiskSpace,
     DiskUse,
     Filling,

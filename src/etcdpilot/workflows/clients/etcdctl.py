@@ -60,7 +60,7 @@ async def root_login(chosen: Cluster, arguments: Sequence[str]) -> dict[str, str
     if any(word.startswith("--user") for word in arguments):
         return {}
     if adopted is not None and adopted.user:
-        from etcdpilot.state.adopted_login import passwords_of
+        from etcdpilot.state.adoptions import passwords_of
 
         password = next(iter(passwords_of(state, adopted.user)), "")
         return {"ETCDCTL_USER": adopted.user, "ETCDCTL_PASSWORD": password} if password else {}

@@ -18,7 +18,7 @@ from etcdpilot.applying.ca_signer import read as read_signer_file
 from etcdpilot.applying.certificates import new_operator
 from etcdpilot.drivers.registry import driver_of
 from etcdpilot.etcd.cluster_connection import TlsCredentials
-from etcdpilot.files.pem_files import clean_pem
+from etcdpilot.files.user_files import clean_pem
 from etcdpilot.hosts.cluster_hosts import ClusterHosts
 from etcdpilot.hosts.ssh import SshHost
 from etcdpilot.libs.certificate_dates import periods
@@ -35,9 +35,9 @@ from etcdpilot.model.spec.users import ROOT
 from etcdpilot.model.state.adoptable import address_of
 from etcdpilot.model.state.generations import AppliedFile, Authorship, Generation
 from etcdpilot.model.state.installed import InstalledMember
-from etcdpilot.model.state.last_run import LastRun
 from etcdpilot.model.state.observation import Marker
 from etcdpilot.model.state.rebuild_record import RebuildRecord, parse_rebuild_record, record_path
+from etcdpilot.model.state.recorded_state import LastRun
 from etcdpilot.model.state.restore_record import Former
 from etcdpilot.observing.generations import read_generations
 from etcdpilot.observing.installed.adoptable_members import (

@@ -14,8 +14,8 @@ from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import Problem, SpecError
 from etcdpilot.model.spec.cluster import ClientAccess, ClusterSpec
 from etcdpilot.state.directory import StateFolder
-from etcdpilot.state.places import RecordPlaces
 from etcdpilot.state.records import IMPORTING
+from etcdpilot.state.store import RecordPlaces
 
 if TYPE_CHECKING:
     from etcdpilot.etcd.cluster_connection import ClientConfig

@@ -164,7 +164,7 @@ async def open_through(
         if creates_first_ca(wanted):  # but it has borrowed the certificate of a member
             raise missing_ca_key(wanted)
     if wanted.adopted is not None and wanted.adopted.user:
-        from etcdpilot.state.adopted_login import assume_password
+        from etcdpilot.state.adoptions import assume_password
 
         assume_password(state, wanted.adopted.user)
     if wanted.pods is not None and wanted.tls.issuer.provided_files is not None:

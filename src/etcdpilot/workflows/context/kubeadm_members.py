@@ -21,7 +21,7 @@ from etcdpilot.model.etcd.versions import Version
 from etcdpilot.model.knowledge import Known
 from etcdpilot.model.reports.starts import DataReport
 from etcdpilot.model.spec.cluster import PLAIN_NAME, ClusterSpec, MemberSpec
-from etcdpilot.model.state.last_run import LastRun
+from etcdpilot.model.state.recorded_state import LastRun
 from etcdpilot.observing.members.member_status import ANSWER_SECONDS, own_status, time_to_answer
 from etcdpilot.observing.recorded_state import former_ids, open_connection
 from etcdpilot.state.directory import LockedState, StateFolder

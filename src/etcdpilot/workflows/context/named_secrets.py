@@ -18,7 +18,7 @@ from etcdpilot.model.advice import Remedy
 from etcdpilot.model.errors import SpecError
 from etcdpilot.model.inputs import PEM_FILE
 from etcdpilot.model.spec.cluster import ClusterSpec
-from etcdpilot.model.spec.given import secret_of
+from etcdpilot.model.spec.issuers import secret_of
 from etcdpilot.model.spec.pods import PodsSpec, secret_name
 from etcdpilot.state.directory import StateFolder
 from etcdpilot.state.store import RecordDirectory

@@ -13,14 +13,13 @@ from msgspec import Struct
 
 from etcdpilot.etcd.cluster_connection import ClientConfig, TlsCredentials
 from etcdpilot.etcd.endpoints import Endpoint
-from etcdpilot.etcd.transport.auto_tls import uses_auto_tls
+from etcdpilot.etcd.transport.tls_context import uses_auto_tls
 from etcdpilot.kube import api_factory
 from etcdpilot.kube.client import KubeApi
 from etcdpilot.kube.errors import KubeFailed, KubeForbidden
 from etcdpilot.kube.interface import CLAIM, CONFIG_MAP, KubeObject
-from etcdpilot.kube.objects import failed_readiness, name_of, part
+from etcdpilot.kube.objects import failed_readiness, is_seen_terminating, name_of, part
 from etcdpilot.kube.port_forward import through_pods
-from etcdpilot.kube.volumes import is_seen_terminating
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import SpecError
 from etcdpilot.model.knowledge import Known

@@ -15,7 +15,7 @@ from etcdpilot.etcd.cluster_connection import ClientConfig, TlsCredentials
 from etcdpilot.etcd.endpoints import Endpoint
 from etcdpilot.etcd.transport.dialer import by_way_of
 from etcdpilot.etcd.transport.probe_deadlines import IF_SLOW, scaled
-from etcdpilot.files.pem_files import clean_pem
+from etcdpilot.files.user_files import clean_pem
 from etcdpilot.hosts.connection.login import SSH_PORT, SshLogin, has_answered
 from etcdpilot.hosts.foreign.remote_machine import RemoteMachine, SshThread
 from etcdpilot.hosts.setup.measurements import OWN_ADDRESSES
@@ -32,7 +32,6 @@ from etcdpilot.observing.installed.finder import (
     find_members,
     nothing_found,
 )
-from etcdpilot.observing.installed.host_addresses import HostAddresses
 from etcdpilot.observing.installed.installations import MENTIONS, USUAL_FILES
 from etcdpilot.observing.installed.own_machine import (
     access_at,
@@ -44,7 +43,7 @@ from etcdpilot.observing.installed.own_machine import (
     serves,
     without_rivals,
 )
-from etcdpilot.observing.installed.routes import address_of, distinct_url
+from etcdpilot.observing.installed.routes import HostAddresses, address_of, distinct_url
 from etcdpilot.workflows.context.host_credentials import common_credentials, with_exceptions
 from etcdpilot.workflows.context.own_listeners import OwnListener, own_listener
 from etcdpilot.workflows.context.ssh_routes import (

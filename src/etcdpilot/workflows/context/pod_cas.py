@@ -11,7 +11,7 @@ from etcdpilot.drivers.pod_objects import MemberObjects
 from etcdpilot.hosts.cluster_hosts import kube_of
 from etcdpilot.libs.pem import certificate_blocks
 from etcdpilot.model.spec.cluster import ClusterSpec
-from etcdpilot.model.spec.given import GivenFiles
+from etcdpilot.model.spec.issuers import GivenFiles
 from etcdpilot.observing.clock import SystemClock
 from etcdpilot.pki.certificate_parser import chain, read_certificate
 from etcdpilot.rendering.pods import pods_of

@@ -4,7 +4,7 @@ from pathlib import Path
 
 from etcdpilot.backups.interface import SnapshotStore
 from etcdpilot.backups.stream.chains import Chains
-from etcdpilot.backups.stream.protection import SegmentKeys
+from etcdpilot.backups.stream.segments import SegmentKeys
 from etcdpilot.state.directory import StateFolder
 from etcdpilot.state.records import RECORDING
 

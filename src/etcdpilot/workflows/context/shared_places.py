@@ -13,13 +13,18 @@ from etcdpilot.libs.envelope.keys import AgeIdentity
 from etcdpilot.model.sentences import clean
 from etcdpilot.model.spec.backups import StoreSpec
 from etcdpilot.model.spec.cluster import ClusterSpec
-from etcdpilot.model.spec.given import IMPORTED
+from etcdpilot.model.spec.issuers import IMPORTED
 from etcdpilot.model.spec.shared_state import KEYS_VARIABLE
-from etcdpilot.state.places import LAST_COPY_FILE
 from etcdpilot.state.records import CLIENT_CA, IDENTITY, OPERATOR, PASSWORDS
 from etcdpilot.state.shared_store import DirectoryToShare, RecordVault
 from etcdpilot.state.shelf import DirectoryShelf, StateShelf
-from etcdpilot.state.store import RecordCopies, RecordDirectory, keep_elsewhere, store_at
+from etcdpilot.state.store import (
+    LAST_COPY_FILE,
+    RecordCopies,
+    RecordDirectory,
+    keep_elsewhere,
+    store_at,
+)
 from etcdpilot.state.vault import Vault
 
 # The identity marks a state directory. The others are read as files.

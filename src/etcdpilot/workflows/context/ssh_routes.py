@@ -11,9 +11,14 @@ from etcdpilot.etcd.transport.dialer import NOWHERE, no_connection
 from etcdpilot.hosts.foreign.remote_machine import RemoteMachine, SshThread
 from etcdpilot.model.errors import HostFailed
 from etcdpilot.model.state.installed import InstalledMember
-from etcdpilot.observing.installed.host_addresses import HostAddresses
 from etcdpilot.observing.installed.own_machine import client_url
-from etcdpilot.observing.installed.routes import Address, Route, address_of, routes_to
+from etcdpilot.observing.installed.routes import (
+    Address,
+    HostAddresses,
+    Route,
+    address_of,
+    routes_to,
+)
 from etcdpilot.workflows.context.own_listeners import OwnListener
 
 

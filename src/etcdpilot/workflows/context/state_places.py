@@ -8,11 +8,10 @@ from etcdpilot.model.advice import Command, Remedy, mention
 from etcdpilot.model.errors import SpecError
 from etcdpilot.model.spec.abilities import LockPlace
 from etcdpilot.model.spec.cluster import ClusterSpec
-from etcdpilot.model.spec.given import IMPORTED
+from etcdpilot.model.spec.issuers import IMPORTED
 from etcdpilot.state.directory import StateFolder
-from etcdpilot.state.places import LAST_COPY_FILE
 from etcdpilot.state.records import CLIENT_CA, IDENTITY, OPERATOR
-from etcdpilot.state.store import keep_elsewhere, keep_here, store_at
+from etcdpilot.state.store import LAST_COPY_FILE, keep_elsewhere, keep_here, store_at
 
 
 def state_of(wanted: ClusterSpec, root: Path) -> StateFolder:

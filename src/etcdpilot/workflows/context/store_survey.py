@@ -11,8 +11,8 @@ from etcdpilot.backups.catalogue import list_backups
 from etcdpilot.backups.interface import NotThere, SnapshotStore, StorePair, files_in
 from etcdpilot.backups.keyring import Keyring, key_text
 from etcdpilot.backups.stream.chains import Chains
-from etcdpilot.backups.stream.newest import NewestData
-from etcdpilot.backups.stream.protection import SegmentKeys
+from etcdpilot.backups.stream.moments import NewestData
+from etcdpilot.backups.stream.segments import SegmentKeys
 from etcdpilot.etcd.transport.probe_deadlines import scaled
 from etcdpilot.libs.snapshot.values import Manifest
 from etcdpilot.model.advice import Command, Remedy

@@ -7,7 +7,6 @@ __lazy_modules__ = [
     "etcdpilot.observing.members.cluster",
     "etcdpilot.observing.members.external",
     "etcdpilot.observing.probes.metrics",
-    "etcdpilot.observing.probes.pages",
     "etcdpilot.rendering.process_options",
 ]
 
@@ -31,8 +30,7 @@ from etcdpilot.observing.members.external import find_cluster
 from etcdpilot.observing.members.leader_calls import try_leader_calls
 from etcdpilot.observing.members.member_status import ANSWER_SECONDS
 from etcdpilot.observing.members.signs import with_processes
-from etcdpilot.observing.probes.metrics import read_arguments
-from etcdpilot.observing.probes.pages import context_of, page, read_page
+from etcdpilot.observing.probes.metrics import context_of, page, read_arguments, read_page
 from etcdpilot.rendering.process_options import command_line_options
 from etcdpilot.workflows.change.answers import brief_answers
 from etcdpilot.workflows.change.returned_members import HOST_SECONDS

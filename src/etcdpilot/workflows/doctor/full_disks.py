@@ -17,7 +17,7 @@ from etcdpilot.workflows.change.room import MeasuredMember, fillers_of
 from etcdpilot.workflows.doctor.reached_members import ReachedMember, reached_members
 
 if TYPE_CHECKING:
-    from etcdpilot.model.reports.disk_fillers import DiskFillers
+    from etcdpilot.model.reports.disk_room import DiskFillers
     from etcdpilot.model.reports.evidence import ClusterEvidence
     from etcdpilot.workflows.doctor.look import Look
 

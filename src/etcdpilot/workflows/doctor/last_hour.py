@@ -1,9 +1,12 @@
-"""Adds the members' recent logs to the evidence, on every platform that has logs."""
+"""Adds the members' recent logs to the evidence, and the elections that they show, on every
+platform that has logs."""
 
 from __future__ import annotations
 
 import asyncio
+import re
 from collections.abc import Collection, Sequence
+from contextlib import suppress
 from copy import replace
 from datetime import UTC, datetime, timedelta
 
@@ -11,6 +14,7 @@ from etcdpilot.catalog.lookup import recognise
 from etcdpilot.diagnosing.cluster_state import quorum_of, standing
 from etcdpilot.diagnosing.members.log_events import is_notable, is_present_error
 from etcdpilot.diagnosing.members.membership import GONE
+from etcdpilot.diagnosing.members.speed import election_witness
 from etcdpilot.drivers.log_readers import LogReader
 from etcdpilot.etcd.transport.probe_deadlines import scaled
 from etcdpilot.libs.identifiers import as_hex
@@ -18,7 +22,7 @@ from etcdpilot.model.advice import Command
 from etcdpilot.model.errors import EtcdpilotError
 from etcdpilot.model.etcd.answers import AlarmType
 from etcdpilot.model.knowledge import known_values
-from etcdpilot.model.reports.evidence import ClusterEvidence, active_alarms
+from etcdpilot.model.reports.evidence import ClusterEvidence, Elections, active_alarms
 from etcdpilot.model.reports.log_events import LogEvent, RecentLog
 from etcdpilot.model.reports.member_blocks import MemberBlock
 from etcdpilot.observing.starts.recent_logs import events_in, last_hour, present_warnings
@@ -29,6 +33,15 @@ FEW_LINES, MANY_LINES = 1000, 30_000
 SECONDS = 4.0
 PAUSE_SECONDS = 1.0
 MOST_LOOKS = 15
+
+ELECTION_LINES, ELECTION_SECONDS = 5000, 3.0
+ELECTED = re.compile(
+    r"(\d{4}[-/]\d\d[-/]\d\d)[T ]([\d:]{8})[.\d]{0,10}(Z|[+-]\d\d:?\d\d)?"
+    r".{0,200}?raft\.node: \w+ "
+    r"(?:elected leader|changed leader from \w+ to) \w+ at term (\d{1,20})"
+)
+ZONES = {"Z": "UTC", "": "(the host's time)"}
+HANDOVER = re.compile(r"\[term (\d{1,20})\] (?:starts to transfer leader|received MsgTimeoutNow)")
 
 
 async def recent_logs(evidence: ClusterEvidence, look: Look) -> ClusterEvidence:
@@ -131,3 +144,46 @@ async def with_repetitions_confirmed(
         awaited = {event for event in awaited - paused if repeating[event.kind] <= event.last}
     events = tuple(replace(x, repeats_now=False) if x in paused else x for x in recent.events)
     return replace(recent, events=events)
+
+
+async def logged_elections(evidence: ClusterEvidence, look: Look) -> ClusterEvidence:
+    """Search the logs for elections, if a member counts leader changes that no restart explains."""
+    if not election_witness(evidence):
+        return evidence
+    readers = {each.place.name: each.log for each in reached_members(look.context, evidence)}
+    voters = (member.name for member in evidence.members if member.is_voter)
+    logs = await asyncio.gather(*(tail_of(readers.get(name)) for name in voters))
+    return replace(evidence, elections=parse_elections(logs))
+
+
+async def tail_of(log: LogReader | None) -> str:
+    """Return the last lines of a log, or "" if reading fails or takes too long."""
+    with suppress(EtcdpilotError, TimeoutError):
+        return (
+            await asyncio.wait_for(log.tail(ELECTION_LINES), scaled(ELECTION_SECONDS))
+            if log
+            else ""
+        )
+    return ""
+
+
+def parse_elections(logs: Sequence[str]) -> Elections:
+    """Find the elections in the members' logs, and tell planned handovers from the others.
+
+    Each log counts from the member's last start on, without the first leader that it found.
+    """
+    times: dict[int, str] = {}
+    for log in logs:
+        _, start, run = log.rpartition("newRaft ")
+        lines = (line for line in run.split("\n") if "raft.node: " in line)  # the pattern is slow
+        elected = ELECTED.findall("\n".join(lines))
+        for day, clock, zone, term in elected:
+            if not start or term != elected[0][-1]:
+                time = f"{day.replace('/', '-')} {clock} {ZONES.get(zone, zone)}"
+                times[int(term)] = min(time, times.get(int(term), time))
+    planned = set()
+    for log in logs:
+        planned |= {int(term) + 1 for term in HANDOVER.findall(log)}
+    others = tuple(times[term] for term in sorted(times.keys() - planned))
+    # A handover is logged by both of its members, so one log may be missing.
+    return Elections(others, len(times) - len(others), is_certain=logs.count("") <= 1)

@@ -23,16 +23,15 @@ from etcdpilot.model.reports.evidence import (
     ClusterEvidence,
     HostEvidence,
 )
-from etcdpilot.model.state.observation import HostObservation
+from etcdpilot.model.state.observation import HostObservation, ReturnedMember
 from etcdpilot.model.state.recorded_state import RecordedState
-from etcdpilot.model.state.returned import ReturnedMember
 from etcdpilot.observing.certificates.member_hosts import look_at_hosts
 from etcdpilot.observing.installed.consumers import with_consumers
 from etcdpilot.observing.pods.pod_reports import look_at_pods
 from etcdpilot.observing.recorded_state import remember
 from etcdpilot.platforms.member_files import all_files
 from etcdpilot.platforms.registry import platform_of
-from etcdpilot.rendering.revocation_list import with_lists_to_read
+from etcdpilot.rendering.certificate_files import with_lists_to_read
 from etcdpilot.rendering.schedule import kept_schedules
 from etcdpilot.workflows.change.kubeadm_config import look_for_findings
 from etcdpilot.workflows.change.outdated_copies import find_outdatedness

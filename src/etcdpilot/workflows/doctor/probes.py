@@ -121,7 +121,7 @@ STAGES: tuple[tuple[ProbeRow, ...], ...] = (
         ProbeRow("examinations:failed_starts", HOSTS),
         ProbeRow("last_hour:recent_logs", HOSTS, (any_hosts,)),
         ProbeRow(
-            "elections:in_logs",
+            "last_hour:logged_elections",
             HOSTS,
             (
                 any_hosts,
@@ -135,8 +135,8 @@ STAGES: tuple[tuple[ProbeRow, ...], ...] = (
     ),
     # Most of these look only if the evidence gives cause.
     (
-        ProbeRow("newest_backup:stored_files", HOSTS, (own_hosts,)),
-        ProbeRow("member_snapshots:newest_snapshots", HOSTS, (any_hosts,)),
+        ProbeRow("stored_backups:stored_files", HOSTS, (own_hosts,)),
+        ProbeRow("stored_backups:newest_snapshots", HOSTS, (any_hosts,)),
         ProbeRow("found_hosts:moved_kubeadm_nodes", HOSTS, (found_hosts,)),
         ProbeRow("certificates:files_of_failing", HOSTS, (found_hosts,)),
         ProbeRow("firewalls:peer_ports", HOSTS, (found_hosts,)),

@@ -14,8 +14,7 @@ from datetime import UTC, datetime
 
 from msgspec import Struct, field
 
-from etcdpilot.clusterfile.adopted import adopted_file, require_manageable
-from etcdpilot.clusterfile.adopted_pods import pods_file
+from etcdpilot.clusterfile.adopted import adopted_file, pods_file, require_manageable
 from etcdpilot.clusterfile.load import load
 from etcdpilot.clusterfile.write import read_hosts
 from etcdpilot.etcd.cluster_connection import ClusterConnection, TlsCredentials
@@ -52,7 +51,7 @@ from etcdpilot.observing.installed.adoptable_members import (
     with_file_owners,
 )
 from etcdpilot.observing.members.member_status import DECIDING_SECONDS, ask
-from etcdpilot.planning.commands import after_adoption
+from etcdpilot.planning.commands import adoption
 from etcdpilot.planning.commands.adoption import (
     AdoptedMember,
     AdoptionCandidate,
@@ -121,9 +120,9 @@ async def describe_members(hosts: Hosts, asked: AdoptionOptions) -> Adoption:
     live = observed.members.value if answers else ()  # type: ignore[union-attr]
     can_join = not (missing or asked.to_leave or any(each.is_static_pod for each in members))
     separate = identify_separate(readings, live) if can_join else None
-    found = separate or after_adoption.at_new_addresses(identify(readings, missing, live))
+    found = separate or adoption.at_new_addresses(identify(readings, missing, live))
     await require_all_that_work(found, hosts, trust, asked)
-    expired = after_adoption.expired_files(readings, now)
+    expired = adoption.expired_files(readings, now)
     settings = await gather_all(
         *(adoption_effects.read_unit_settings(hosts[x.member.login], x) for x in readings)
     )
@@ -152,7 +151,7 @@ async def describe_members(hosts: Hosts, asked: AdoptionOptions) -> Adoption:
     cluster = adoption_effects.with_certificate_names(cluster, readings)
     stays_in_pods = not asked.to_leave and any(each.is_static_pod for each in members)
     text = pods_file(cluster) if stays_in_pods else adopted_file(cluster)
-    advice = after_adoption.advice_after(found, expired)
+    advice = adoption.advice_after(found, expired)
     issuer = load(text).spec.tls.issuer
     if cluster.ca_key_lost and not issuer.renews_on_hosts:
         logins = [each.login.spelled for each in cluster.members if each.is_read]

@@ -7,7 +7,7 @@ from copy import replace
 from datetime import timedelta
 
 from etcdpilot.clusterfile import fields
-from etcdpilot.clusterfile.adopted_units import SortedSettings, sort_settings
+from etcdpilot.clusterfile.adopted import SortedSettings, sort_settings
 from etcdpilot.hosts.scripts.write import REPLACED_UNIT_FILES
 from etcdpilot.hosts.ssh import SshHost
 from etcdpilot.libs.systemd_files import ServiceUnit

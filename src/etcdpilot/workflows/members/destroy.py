@@ -38,7 +38,7 @@ from etcdpilot.observing.clock import SystemClock
 from etcdpilot.observing.keys.kubernetes_keys import serves_kubernetes
 from etcdpilot.observing.recorded_state import remember_identity
 from etcdpilot.planning.checks.copies import AffectedMembers
-from etcdpilot.planning.checks.deleted_data import with_deleted_data
+from etcdpilot.planning.checks.stops import with_deleted_data
 from etcdpilot.planning.converge.destroy import destroy_plan
 from etcdpilot.rendering.schedule import on_members
 from etcdpilot.state.directory import StateFolder

@@ -15,7 +15,7 @@ from etcdpilot.model.steps.step_facts import DataEffect
 from etcdpilot.observing.members.member_status import ask
 from etcdpilot.observing.recorded_state import remember_identity
 from etcdpilot.planning.commands.space import Worth, defrag_plan, nospace_plan
-from etcdpilot.state.paused import paused_programs
+from etcdpilot.state.consumer_restarts import paused_programs
 from etcdpilot.workflows.change import planning_input
 from etcdpilot.workflows.context.cluster_context import ClusterContext
 from etcdpilot.workflows.members.restart import require_members

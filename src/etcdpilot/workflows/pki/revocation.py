@@ -23,8 +23,8 @@ from etcdpilot.planning.checks.revocations import bypass_refusals, no_list_refus
 from etcdpilot.planning.commands import revoke
 from etcdpilot.planning.converge import revocations
 from etcdpilot.planning.converge.watches import open_watches
+from etcdpilot.state.clients import recorded_serials
 from etcdpilot.state.records import CLIENTS, SERIALS
-from etcdpilot.state.serials import recorded_serials
 from etcdpilot.workflows.change import operations, planning_input
 from etcdpilot.workflows.change.interface import Change, Goal
 from etcdpilot.workflows.change.revocation_records import with_list

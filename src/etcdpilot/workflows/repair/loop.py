@@ -34,8 +34,8 @@ from etcdpilot.model.errors import (
     SpecError,
     StalePlanError,
 )
+from etcdpilot.model.etcd.capabilities import remembering_voters
 from etcdpilot.model.etcd.comparison import TOO_LARGE, Effort
-from etcdpilot.model.etcd.learners import remembering_voters
 from etcdpilot.model.losses import LossReport
 from etcdpilot.model.next_step import (
     ACCEPT_LOSS,

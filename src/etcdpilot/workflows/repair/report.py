@@ -17,10 +17,10 @@ from etcdpilot.model.reports.kept_copies import kept_name
 from etcdpilot.model.reports.way_back import WayBack, by_repair, sides_to_go_back_to
 from etcdpilot.model.sentences import listed
 from etcdpilot.model.state.generations import SettingChange
+from etcdpilot.model.state.rebuild_record import WrittenCluster
 from etcdpilot.model.state.restore_record import GivenUpCopy
-from etcdpilot.model.state.written_cluster import WrittenCluster
 from etcdpilot.model.steps.correction_steps import CorrectMembers, RecordCorrections, RenewInPlace
-from etcdpilot.model.steps.rejoin_steps import EmptyVolume
+from etcdpilot.model.steps.member_steps import EmptyVolume
 from etcdpilot.model.steps.restore_steps import KeepDeletedFiles
 from etcdpilot.model.steps.steps import InstallBinaries, KeepCopy, MoveDataAside, Step, WriteFiles
 from etcdpilot.workflows.repair.unshown_copies import UnshownCopies

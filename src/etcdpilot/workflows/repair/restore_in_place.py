@@ -19,7 +19,7 @@ from etcdpilot.model.reports.depth import Depth
 from etcdpilot.model.reports.diagnosis import Diagnosis
 from etcdpilot.model.sentences import listed
 from etcdpilot.model.staged_data import DataOrigin
-from etcdpilot.model.state.written_cluster import WrittenCluster
+from etcdpilot.model.state.rebuild_record import WrittenCluster
 from etcdpilot.planning.repair.faults import INTERRUPTED
 from etcdpilot.workflows.context.cluster import Cluster
 from etcdpilot.workflows.doctor.diagnose import diagnose

@@ -18,12 +18,11 @@ from etcdpilot.state.directory import StateFolder
 from etcdpilot.state.export import exported_records, import_state, is_unused_import
 from etcdpilot.state.last_backup import predates_restore
 from etcdpilot.state.lock import locked
-from etcdpilot.state.places import LAST_COPY_FILE
 from etcdpilot.state.record_types import file_record
 from etcdpilot.state.records import ABOUT_HOSTS, FORMER, GENERATION, IMPORTING, REHEARSAL
 from etcdpilot.state.restores import is_founding, unfinished
 from etcdpilot.state.schedules import expects_backups
-from etcdpilot.state.store import standing_in
+from etcdpilot.state.store import LAST_COPY_FILE, standing_in
 from etcdpilot.workflows.change.state_in_backups import STORE_SECONDS, read_copy
 from etcdpilot.workflows.context.backup_stores import store_of
 from etcdpilot.workflows.context.cluster import Cluster

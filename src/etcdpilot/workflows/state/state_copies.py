@@ -60,7 +60,7 @@ def writing_for_user(path: Path) -> Iterator[None]:
 def import_from(chosen: Cluster, source: str, passphrase: Callable[[], str]) -> Path | None:
     """Returns where the earlier files are now, if there were any."""
     if Path(source).is_dir():
-        from etcdpilot.state.set_aside import read_set_aside
+        from etcdpilot.state.last_copy import read_set_aside
         from etcdpilot.workflows.context.shared_places import own_keys
 
         files = read_set_aside(Path(source), own_keys())

@@ -30,9 +30,9 @@ from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import HostFailed, SpecError
 from etcdpilot.model.spec.cluster import ClusterSpec
 from etcdpilot.releases.local_binaries import programs_on_path
-from etcdpilot.rendering.env_file import env_quoted
 from etcdpilot.rendering.messenger import COMMAND_VARIABLE, messenger_units
 from etcdpilot.rendering.schedule import Job, messenger_of, service_text, timer_text
+from etcdpilot.rendering.unit import env_quoted
 from etcdpilot.state.schedules import BOOTED
 from etcdpilot.workflows.context.timer_folders import prometheus_folder
 from etcdpilot.workflows.timers.store_access import store_variables

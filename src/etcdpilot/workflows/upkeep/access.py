@@ -14,7 +14,7 @@ from etcdpilot.applying.certificates import load
 from etcdpilot.backups.interface import FileLocked
 from etcdpilot.backups.source import choose_source
 from etcdpilot.model.errors import EtcdpilotError
-from etcdpilot.model.reports.health import Proof, ProofOf
+from etcdpilot.model.reports.health_answers import Proof, ProofOf
 from etcdpilot.model.spec.cluster import ClusterSpec
 from etcdpilot.workflows.change.plan_loop import require_no_refusals
 from etcdpilot.workflows.context.backup_stores import stores_of

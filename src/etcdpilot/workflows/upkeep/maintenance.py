@@ -23,7 +23,7 @@ from etcdpilot.model.code_names import DATABASE_FRAGMENTED
 from etcdpilot.model.errors import Busy, EtcdpilotError, NotInCharge
 from etcdpilot.model.moments import PastMoment
 from etcdpilot.model.reports.backups import repair_advice
-from etcdpilot.model.reports.health import ProofOf
+from etcdpilot.model.reports.health_answers import ProofOf
 from etcdpilot.model.reports.maintenance import (
     LOCK,
     NOTHING_CHECKED,
@@ -49,8 +49,8 @@ from etcdpilot.workflows.context.dry_run import IS_DRY_RUN, DryRunEnded
 from etcdpilot.workflows.doctor.past_data import note_losses
 from etcdpilot.workflows.upkeep.backup_warnings import store_warnings, unfinished_work
 from etcdpilot.workflows.upkeep.expiry import renew_certificates
-from etcdpilot.workflows.upkeep.notifications import notify
 from etcdpilot.workflows.upkeep.repairs import repair_problems
+from etcdpilot.workflows.upkeep.sender import notify
 from etcdpilot.workflows.upkeep.unattended import (
     MaintainedCluster,
     Postponed,

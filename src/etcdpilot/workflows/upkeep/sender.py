@@ -1,5 +1,7 @@
 """Hands one message to a command or to apprise."""
 
+from __future__ import annotations
+
 import asyncio
 import json
 import os
@@ -8,8 +10,9 @@ import shutil
 from collections.abc import Mapping
 from contextlib import closing, suppress
 from copy import replace
+from datetime import UTC, datetime
 from pathlib import Path
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 from msgspec import Struct
 
@@ -18,17 +21,25 @@ from etcdpilot.files.permissions import is_trusted, require_private, require_tru
 from etcdpilot.model.advice import Command, Remedy, rendered
 from etcdpilot.model.advice_json import remedy_fields
 from etcdpilot.model.errors import EtcdpilotError, MissingExtra, SpecError
+from etcdpilot.model.reports.maintenance import NOTHING_CHECKED, Outcome, Task, TaskResult
 from etcdpilot.model.selection import Selection
 from etcdpilot.model.sentences import clean
-from etcdpilot.model.spec.notices import Notice, NotifySpec
+from etcdpilot.model.spec.upkeep_policy import Notice, NotifySpec
+from etcdpilot.planning.commands.notices import new_notices, still_known
 from etcdpilot.releases.local_binaries import programs_on_path
 from etcdpilot.rendering.messenger import PATIENCE, request_for
 from etcdpilot.rendering.schedule import MESSENGER_CHECKSUM, MESSENGER_SOCKET, checksum_of
 from etcdpilot.state.notify_memory import amend_memory
+from etcdpilot.state.upkeep import NOTICES, read_problems, read_proposals
+
+if TYPE_CHECKING:
+    from etcdpilot.workflows.upkeep.unattended import MaintainedCluster
 
 LONGEST = 10_000  # characters in a variable; Linux refuses too long ones
 SHORTEST_SECRET = 8
 AGAIN = Remedy("After correcting it, send the messages again:", Command("upkeep run --only notify"))
+
+TEST_AGAIN = Remedy("Then show that both ways work:", Command("upkeep run --test-message"))
 
 
 class MessageNotSent(SpecError):
@@ -191,3 +202,42 @@ def send_with_apprise(file: str, document: Mapping[str, Any]) -> None:
 
 def failed(way: str, why: str) -> MessageNotSent:
     return MessageNotSent(f"A message could not be sent through {way}.", why=why, remedy=AGAIN)
+
+
+async def notify(cluster: MaintainedCluster) -> TaskResult:
+    """Each message is noted once it was sent in at least one way. Otherwise the next run sends it
+    again."""
+    state, count, failure = cluster.state, 0, None
+    if cluster.policy.notify is None:
+        text = "no messages are sent, because the cluster file has no upkeep.notify"
+        return TaskResult(Task.NOTIFY, Outcome.DONE, text)
+    problems, now, recorded = read_problems(state), datetime.now(UTC), state.read(NOTICES)
+    sent = still_known(recorded, problems, now)
+    if sent != recorded:
+        state.note(NOTICES, sent)
+    due = list(new_notices(problems, read_proposals(state), sent, now))
+    # Any message shows whether sending works again. Without one, its own failure is the message.
+    others = [each for each in due if each.task != Task.NOTIFY.value]
+    for notice in others or due:
+        try:
+            if partial_failure := await send(notice, cluster.policy.notify, cluster):
+                failure = partial_failure
+                failure.advice = Remedy(failure.advice, TEST_AGAIN)
+        except EtcdpilotError as error:
+            failure = error
+            continue  # the next message may be accepted
+        sent, count = sent.after(notice), count + 1
+        state.note(NOTICES, sent)
+    if failure is not None:
+        raise failure
+    if not count:
+        return TaskResult(Task.NOTIFY, Outcome.DONE, "no news", unchecked=(NOTHING_CHECKED,))
+    return TaskResult(Task.NOTIFY, Outcome.DONE, f"messages sent: {count}")
+
+
+async def send(
+    notice: Notice, way: NotifySpec, cluster: MaintainedCluster
+) -> EtcdpilotError | None:
+    """Send it in every configured way. Returns the error if only one of them failed."""
+    sender = Sender(cluster.wanted.name, cluster.state.root, cluster.selection)
+    return await sender.send(notice, way)

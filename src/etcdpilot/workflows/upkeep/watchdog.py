@@ -20,15 +20,14 @@ from etcdpilot.model.errors import Busy, EtcdpilotError, NotInCharge, SpecError
 from etcdpilot.model.findings import Severity
 from etcdpilot.model.reports.maintenance import Outcome, Task, Trouble
 from etcdpilot.model.selection import Selection
-from etcdpilot.model.spec.notices import Event, Notice
+from etcdpilot.model.spec.upkeep_policy import Event, Notice
 from etcdpilot.model.units import time_text
 from etcdpilot.state.directory import StateFolder, state_root
 from etcdpilot.state.notify_memory import SentAlarm, amend_memory, read_memory, remember_notify
 from etcdpilot.state.records import REHEARSAL, TIMER_RUNS
 from etcdpilot.state.upkeep import TASKS, end_problems, other_run
 from etcdpilot.workflows.upkeep.heartbeat import send_heartbeat
-from etcdpilot.workflows.upkeep.notifications import send
-from etcdpilot.workflows.upkeep.sender import Sender
+from etcdpilot.workflows.upkeep.sender import Sender, send
 
 if TYPE_CHECKING:
     from etcdpilot.workflows.context.cluster import Cluster

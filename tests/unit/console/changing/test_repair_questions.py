@@ -3,7 +3,7 @@
 import pytest
 
 from etcdpilot.console.changing.dialog import Terminal, prompting
-from etcdpilot.console.repair.questions import unanswered
+from etcdpilot.console.repair.terminal import unanswered
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.edits import EditTarget, FileEdit, Rejoin
 from etcdpilot.model.errors import Refused

@@ -5,7 +5,7 @@ from copy import replace
 
 import pytest
 
-from etcdpilot.diagnosing.failed_starts.unmounted_disks import ELSEWHERE
+from etcdpilot.diagnosing.failed_starts.unit_remedies import ELSEWHERE
 from etcdpilot.diagnosing.rules import diagnose
 from etcdpilot.observing.starts.failed_starts import parse_declared_disk
 from tests.unit.doctor_evidence import cluster_evidence

@@ -18,7 +18,7 @@ from etcdpilot.model.findings import Finding, Severity
 from etcdpilot.model.reports.evidence import Consumer, Elections, Histogram
 from etcdpilot.model.reports.log_events import RecentLog
 from etcdpilot.model.state.installed import LogSource
-from etcdpilot.observing.installed.stray_data import stray_data_advice
+from etcdpilot.observing.installed.unmanaged import stray_data_advice
 from etcdpilot.observing.starts.recent_logs import events_in
 from etcdpilot.workflows.doctor.last_hour import FEW_LINES, read_recent, with_repetitions_confirmed
 from tests.unit.diagnosing.recent_logs import line, log

@@ -13,7 +13,7 @@ from etcdpilot.model.etcd.metrics import METRICS
 from etcdpilot.model.knowledge import Unknown
 from etcdpilot.observing.members.client_paths import is_proxied
 from etcdpilot.observing.probes.metrics import read_metrics
-from etcdpilot.workflows.doctor.elections import parse_elections
+from etcdpilot.workflows.doctor.last_hour import parse_elections
 from tests.unit.doctor_evidence import NOW, cluster_evidence, member
 
 HOUR = 3600

@@ -6,7 +6,7 @@ import pytest
 
 from etcdpilot.diagnosing.pods.pod_claims import steps_to_keep
 from etcdpilot.kube.errors import KubeForbidden
-from etcdpilot.kube.volumes import is_seen_terminating
+from etcdpilot.kube.objects import is_seen_terminating
 from etcdpilot.model.advice import Remedy
 from etcdpilot.model.plans.pod_claims import claim_refusal
 from etcdpilot.model.spec.pod_manager import InPods, Kubectl, MemberVolume

@@ -15,9 +15,9 @@ from etcdpilot.model.advice import Act, Remedy, instruct
 from etcdpilot.model.edits import EditTarget, FileEdit
 from etcdpilot.model.findings import Finding
 from etcdpilot.model.reports.client_paths import ClientAdmission
+from etcdpilot.model.reports.connections import PortAccess, PortReach
 from etcdpilot.model.reports.evidence import NOT_ASKED, EditedStart
 from etcdpilot.model.reports.pods import Unreadiness
-from etcdpilot.model.reports.port_access import PortAccess, PortReach
 from etcdpilot.model.spec.containers import ContainerPath, Engine, Storage
 from etcdpilot.model.spec.managers import MANIFEST
 from etcdpilot.model.state.installed import HostInspection, NextStart

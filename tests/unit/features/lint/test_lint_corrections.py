@@ -6,7 +6,7 @@ from codecs import BOM_UTF8
 
 import pytest
 
-from etcdpilot.lint.correction_check import UnsafeCorrection
+from etcdpilot.lint.linter import UnsafeCorrection
 from etcdpilot.lint.settings import Setting
 from etcdpilot.lint.texts import Edit, Place
 from etcdpilot.model.errors import SpecError

@@ -23,9 +23,8 @@ from etcdpilot.etcd import etcd_pb2 as pb
 from etcdpilot.etcd import http_session
 from etcdpilot.etcd.api import responses
 from etcdpilot.etcd.endpoints import Endpoint
-from etcdpilot.hosts.connection.connection_errors import unreachable
 from etcdpilot.hosts.connection.login import SshLogin
-from etcdpilot.hosts.connection.login_failures import quoted
+from etcdpilot.hosts.connection.login_failures import quoted, unreachable
 from etcdpilot.hosts.connection.running_script import read_all
 from etcdpilot.hosts.consumer_host import ConsumerHost, ThisMachine
 from etcdpilot.hosts.interface import HostFacts

@@ -9,8 +9,8 @@ from typing import Any
 import asyncssh
 import pytest
 
-from etcdpilot.hosts.connection.connection_errors import unreachable
 from etcdpilot.hosts.connection.login import SshLogin
+from etcdpilot.hosts.connection.login_failures import unreachable
 from etcdpilot.hosts.connection.root_shell import new_session
 
 

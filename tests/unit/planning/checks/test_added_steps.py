@@ -6,9 +6,9 @@ import pytest
 
 from etcdpilot.model.plans.plans import Refusal
 from etcdpilot.model.spec.consumers import ConsumerSpec, Program
+from etcdpilot.model.steps.adoption_steps import RenewOnNodes, StartControlPlane, StopControlPlane
 from etcdpilot.model.steps.consumer_steps import PauseFailover, ResumeFailover, UpdateConsumer
 from etcdpilot.model.steps.member_steps import MoveLeader, RemoveMember
-from etcdpilot.model.steps.node_steps import RenewOnNodes, StartControlPlane, StopControlPlane
 from etcdpilot.model.steps.restore_steps import ProveRestored, SwitchToRestoredCluster
 from etcdpilot.model.steps.steps import (
     DisableService,

@@ -19,7 +19,7 @@ from etcdpilot.model.spec.files import (
     ProvidedFile,
     Text,
 )
-from etcdpilot.model.spec.given import (
+from etcdpilot.model.spec.issuers import (
     SECRET_COPIES,
     GivenFiles,
     GivenObservation,
@@ -27,15 +27,17 @@ from etcdpilot.model.spec.given import (
     Signer,
     SignerObservation,
     SigningCommand,
+    given_issuer,
+    installed_issuer,
+    own_issuer,
     requested_files,
     secret_files,
 )
-from etcdpilot.model.spec.issuers import given_issuer, installed_issuer, own_issuer
 from etcdpilot.model.state.recorded_state import AuthorityKept
 from etcdpilot.model.steps.certificate_steps import CreateAuthorities
 from etcdpilot.model.steps.member_steps import RemoveMember
 from etcdpilot.model.steps.steps import WriteFiles
-from etcdpilot.planning.checks import certificates, files, given, lifetimes, nodes, signers, sources
+from etcdpilot.planning.checks import certificates, files, given, lifetimes, nodes, signers
 from etcdpilot.planning.checks.clocks import late_clock_refusals, late_clock_warnings
 from tests.unit.clusters import cluster, member
 from tests.unit.planning.checks.inputs import (
@@ -394,9 +396,11 @@ def test_a_peer_certificate_must_cover_the_source_address(names, addresses, refu
     state = inputs(
         running(), running(sources=("10.9.9.9",)), wanted=GIVEN, given=GivenObservation(pairs=pairs)
     )
-    assert codes(sources.source_refusals(state)) == refused
-    assert [len(list(sources.source_warnings(state, formed=x))) for x in (False, True)] == warnings
-    for warning in sources.source_warnings(state, formed=True):
+    assert codes(certificates.source_refusals(state)) == refused
+    assert [
+        len(list(certificates.source_warnings(state, formed=x))) for x in (False, True)
+    ] == warnings
+    for warning in certificates.source_warnings(state, formed=True):
         assert ("reverse DNS" in warning) == bool(names)
         assert "Have a new certificate issued" in warning
 

@@ -13,7 +13,7 @@ from etcdpilot.model.reports.clearance import Clearance, PlannedLoss
 from etcdpilot.model.spec.managers import Manager
 from etcdpilot.model.state.observation import LoginRefused
 from etcdpilot.model.steps.correction_steps import CorrectMembers, EmptyMembers
-from etcdpilot.model.steps.rejoin_steps import RecreateMember
+from etcdpilot.model.steps.member_steps import RecreateMember
 from etcdpilot.model.steps.release_steps import DropV2Store
 from etcdpilot.model.steps.restore_steps import (
     BlockStarts,

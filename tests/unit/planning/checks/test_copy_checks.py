@@ -17,7 +17,7 @@ from etcdpilot.model.reports.raft_logs import RaftLog, Relation
 from etcdpilot.model.reports.starts import MemberLocation
 from etcdpilot.model.spec.cluster import HostKind
 from etcdpilot.model.state.installed import LogSource
-from etcdpilot.model.state.returned import ReturnedMember
+from etcdpilot.model.state.observation import ReturnedMember
 from etcdpilot.model.steps.correction_steps import RecordCorrections
 from etcdpilot.model.steps.member_steps import MoveLeader, RemoveMember
 from etcdpilot.model.steps.steps import (

@@ -10,9 +10,9 @@ from etcdpilot.model.corrections import MemberCorrection
 from etcdpilot.model.edits import SetAside
 from etcdpilot.model.plans.plans import Plan
 from etcdpilot.model.steps import step_facts
+from etcdpilot.model.steps.adoption_steps import RetireOldPod
 from etcdpilot.model.steps.correction_steps import CorrectMembers
-from etcdpilot.model.steps.move_in_steps import RetireOldPod
-from etcdpilot.model.steps.rejoin_steps import RecreateMember
+from etcdpilot.model.steps.member_steps import RecreateMember
 from etcdpilot.model.steps.release_steps import DropV2Store
 from etcdpilot.model.steps.restore_steps import (
     ActivateRestoredData,

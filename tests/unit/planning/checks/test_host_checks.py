@@ -12,9 +12,8 @@ from etcdpilot.model.knowledge import Known, Unknown
 from etcdpilot.model.spec.certificates import CertificateSpec, Purpose
 from etcdpilot.model.spec.files import FileObservation, FileSpec, Text
 from etcdpilot.model.spec.issuers import installed_issuer, own_issuer
-from etcdpilot.model.state.last_run import LastRun
 from etcdpilot.model.state.observation import StoredData
-from etcdpilot.model.state.recorded_state import AuthorityKept
+from etcdpilot.model.state.recorded_state import AuthorityKept, LastRun
 from etcdpilot.model.state.used_certificates import DatedCertificates, UsedCertificate
 from etcdpilot.model.steps.member_steps import AddLearner, PromoteLearner, RemoveMember
 from etcdpilot.model.steps.restore_steps import SwitchToRestoredCluster
@@ -31,7 +30,6 @@ from etcdpilot.planning.checks import (
     adopted,
     data,
     files,
-    new_services,
     old_chart,
     ownership,
     proof,
@@ -408,7 +406,7 @@ STOP, SWITCH = StopMembers((A,), ""), SwitchToRestoredCluster((A,), (A,), "c6", 
 def test_new_units_are_tried_before_running_members_stop_together(first, stop, start, own_units):
     state = inputs(first, wanted=cluster(adopted=ADOPTED))
     steps = (stop, WriteFiles(((A, state.files[A]),), ""), start)
-    trials = new_services.with_services_tried(state, steps)[: -len(steps)]
+    trials = systems.with_services_tried(state, steps)[: -len(steps)]
     assert [each.with_own_units for each in trials] == own_units
 
 
@@ -416,7 +414,7 @@ def test_a_member_whose_files_are_written_in_two_steps_is_tried_once_with_all_of
     state = inputs(running(), wanted=cluster(adopted=ADOPTED))
     first = WriteFiles(((A, state.files[A]),), "")
     second = WriteFiles(((A, (FileSpec("/env", 0, "", Text("B=1")),)),), "")
-    trial = new_services.with_services_tried(state, (STOP, first, START, second))[0]
+    trial = systems.with_services_tried(state, (STOP, first, START, second))[0]
     assert trial.written == ((A, (*(file.path for file in state.files[A]), "/env")),)
 
 
@@ -427,9 +425,9 @@ def test_a_member_whose_files_are_written_in_two_steps_is_tried_once_with_all_of
 def test_only_other_settings_change_a_service(present, changes):
     state = inputs(running(files=(FileObservation("/env", 0, "", 0, "", present),)))
     written = (FileSpec("/env", 0, "", Text("B=1")),)
-    assert new_services.changes_service(state, A, written) == changes
+    assert systems.changes_service(state, A, written) == changes
     without_unit = replace(state, files={A: (*written, FileSpec("/var/x", 0, "", Text("")))})
-    assert not new_services.changes_service(without_unit, A, written)
+    assert not systems.changes_service(without_unit, A, written)
 
 
 @pytest.mark.parametrize(

@@ -9,7 +9,7 @@ from etcdpilot.model.state.generations import (
     Generation,
     SettingChange,
 )
-from etcdpilot.planning.checks import applied_files, outdated
+from etcdpilot.planning.checks import outdated
 from tests.unit.clusters import cluster
 from tests.unit.planning.checks.inputs import as_read
 from tests.unit.planning.kubeadm_inputs import NOW
@@ -23,16 +23,14 @@ MADE = Authorship("apply", "ann", "laptop", NOW)
 )
 def test_the_oldest_changes_are_forgotten_but_never_the_last(earlier, keys, remembered):
     applied = AppliedFile(MADE, "", {}, ((SettingChange("old", "1", None),),) * earlier)
-    after = applied_files.after_applying(
-        applied, dict.fromkeys(map(str, range(keys)), "1"), "", MADE
-    )
+    after = outdated.after_applying(applied, dict.fromkeys(map(str, range(keys)), "1"), "", MADE)
     assert (len(after.changes), len(after.changes[-1])) == (remembered, keys or 1)
 
 
 @pytest.mark.parametrize("value", ["10", "20", "30"])
 def test_only_the_exact_value_makes_an_edit(value):
     edits = as_read([SettingChange("timers", None, "20")])
-    assert applied_files.makes_edits({"timers": value}, edits) == (value == "20")
+    assert outdated.makes_edits({"timers": value}, edits) == (value == "20")
 
 
 @pytest.mark.parametrize(
@@ -73,6 +71,4 @@ def test_only_an_earlier_retention_makes_a_new_file_outdated(days):
         (SettingChange("a", None, "1"), SettingChange("b", None, "1")),
     )
     applied = as_read(AppliedFile(MADE, "", {key: "30", "a": "1", "b": "1"}, changes))
-    assert bool(applied_files.missing_edits(applied.settings | {key: days}, applied)) == (
-        days == "20"
-    )
+    assert bool(outdated.missing_edits(applied.settings | {key: days}, applied)) == (days == "20")

@@ -9,8 +9,8 @@ from etcdpilot.model.etcd.releases import RECOMMENDED
 from etcdpilot.model.etcd.versions import Version
 from etcdpilot.model.knowledge import Known
 from etcdpilot.model.spec.cluster import HostKind
-from etcdpilot.model.state.last_run import LastRun
 from etcdpilot.model.state.observation import StoredData
+from etcdpilot.model.state.recorded_state import LastRun
 from etcdpilot.model.steps.member_steps import AddLearner, RemoveMember
 from etcdpilot.model.steps.release_steps import (
     CheckOldRelease,
@@ -19,7 +19,7 @@ from etcdpilot.model.steps.release_steps import (
     SaveRaftSnapshots,
 )
 from etcdpilot.model.steps.steps import InstallBinaries, SaveSnapshot, StartMembers
-from etcdpilot.planning.checks import last_runs, learners, v2_api, versions
+from etcdpilot.planning.checks import last_runs, learners, versions
 from tests.unit.clusters import cluster, member
 from tests.unit.planning.checks.inputs import (
     ADOPTED,
@@ -215,7 +215,7 @@ def test_a_foreign_binary_serves_only_for_a_last_start(last, binary, installed):
 def test_no_upgrade_takes_the_v2_api_away(release, option, target, refused):
     members = (member(0, options=(("enable-v2", option),) if option else ()),)
     given = changing("", target, "d", (ran(release),), members=members)
-    assert codes(v2_api.v2_refusals(given, V(target))) == refused
+    assert codes(versions.v2_refusals(given, V(target))) == refused
 
 
 @pytest.mark.parametrize(

@@ -5,7 +5,7 @@ from unittest.mock import AsyncMock, MagicMock, Mock
 
 from etcdpilot.applying.volume_rejoin import VolumeRejoin
 from etcdpilot.model.errors import Refused
-from etcdpilot.model.steps.rejoin_steps import AwaitVote
+from etcdpilot.model.steps.member_steps import AwaitVote
 from etcdpilot.workflows.repair.interface import RepairRun
 from etcdpilot.workflows.repair.rebuild.left_out_watch import LeftOutWatch
 from etcdpilot.workflows.repair.rebuild.preparation import Preparation, source_chooser

@@ -7,7 +7,7 @@ from etcdpilot.hosts.foreign import foreign_member
 from etcdpilot.hosts.foreign.remote_machine import SEND
 from etcdpilot.hosts.scripts.failed_start_scripts import EXAMINE, GLANCE, READ_BLOCKS, READ_LOG
 from etcdpilot.observing.certificates import stray_authority
-from etcdpilot.observing.installed import host_views, last_starts, start_needs
+from etcdpilot.observing.installed import host_views, launches, start_needs
 from etcdpilot.workflows.change.peer_reach import CONNECT
 from etcdpilot.workflows.context.own_listeners import LOCATE
 from etcdpilot.workflows.repair.foreign.service_supervisor import IS_LOCKED
@@ -82,7 +82,7 @@ LOOKING = {
     start_needs.CHECK_NEEDS + start_needs.BEFORE_RESTART: check_next_start,
     start_needs.READ_PAIR: read_pair,
     stray_authority.IS_NEWER: has_changed_since_start,
-    last_starts.START_LINES: services.start_lines,
+    launches.START_LINES: services.start_lines,
     foreign_member.READ: read,
     foreign_member.UNIT_PROCESS: services.unit_process,
     lock.ACQUIRE: acquire,

@@ -7,7 +7,7 @@ from collections.abc import Sequence
 from datetime import UTC, date, datetime, timedelta
 from typing import TYPE_CHECKING
 
-from etcdpilot.backups.stream.periods import periods_of
+from etcdpilot.backups.stream.moments import periods_of
 from etcdpilot.console.recovery.moments import periods_document
 from etcdpilot.console.results.backups import backups_document, troubles_of
 from etcdpilot.features.dashboard.actions import DashboardAction

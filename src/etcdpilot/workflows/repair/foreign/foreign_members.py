@@ -34,8 +34,8 @@ from etcdpilot.model.edits import (
     SetAside,
 )
 from etcdpilot.model.errors import EtcdpilotError, Refused
-from etcdpilot.model.etcd.commits import may_delay_commits
 from etcdpilot.model.etcd.comparison import Effort
+from etcdpilot.model.etcd.database_files import may_delay_commits
 from etcdpilot.model.facts import Ailment, AilmentKind, Fix
 from etcdpilot.model.findings import Finding
 from etcdpilot.model.knowledge import Known, Unknown

@@ -21,7 +21,7 @@ from etcdpilot.model.reports.copies import Copies
 from etcdpilot.model.reports.given_up import as_sides
 from etcdpilot.model.reports.histories import with_writes
 from etcdpilot.model.spec.plan_phrases import FOR_HOSTS
-from etcdpilot.model.steps.node_steps import StopControlPlane
+from etcdpilot.model.steps.adoption_steps import StopControlPlane
 from etcdpilot.model.steps.step_facts import DataEffect
 from etcdpilot.model.steps.steps import RenameData, Step, StopMembers
 from etcdpilot.observing.installed.routes import distinct_url

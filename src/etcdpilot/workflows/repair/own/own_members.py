@@ -30,7 +30,7 @@ from etcdpilot.model.repair_picture import Cure, HostState, Move, Picture, Seat
 from etcdpilot.model.reports.diagnosis import Diagnosis
 from etcdpilot.model.reports.starts import StartFault
 from etcdpilot.model.reports.survivors import RECOVERIES
-from etcdpilot.model.state.lost_hosts import LostHost
+from etcdpilot.model.state.recorded_state import LostHost
 from etcdpilot.model.state.restore_record import Restore, RestoreSource, identity_of
 from etcdpilot.model.steps.steps import EnableServices, StartMembers
 from etcdpilot.planning.commands.recover_quorum import quorum_refusals

@@ -40,11 +40,11 @@ from etcdpilot.model.reports.diagnosis import Diagnosis
 from etcdpilot.model.reports.kept_copies import label_of
 from etcdpilot.model.reports.survivors import RECOVERIES
 from etcdpilot.model.reports.way_back import can_be_cancelled, way_to_cancel
-from etcdpilot.model.state.lost_hosts import LostHost
 from etcdpilot.model.state.membership import Quorum
+from etcdpilot.model.state.observation import BEFORE_RESTORE
 from etcdpilot.model.state.operations import OpenOperation, OperationKind
+from etcdpilot.model.state.recorded_state import LostHost
 from etcdpilot.model.state.restore_record import Restore
-from etcdpilot.model.state.returned import BEFORE
 from etcdpilot.model.steps.steps import StopMembers
 from etcdpilot.model.units import time_text
 from etcdpilot.planning.checks.data import lost_data
@@ -317,7 +317,7 @@ class OwnMoves:
     def rebuild_from_put_back(self, cause: Finding, name: str, lost: tuple[str, ...]) -> Repair:
         """Return the repair that rebuilds from a member whose pre-restore data was put back."""
         request = RepairRequest(Deed.RECOVER_QUORUM, name, lost=lost)
-        purpose = f"Rebuild the cluster from the data of {name}, which is {BEFORE}"
+        purpose = f"Rebuild the cluster from the data of {name}, which is {BEFORE_RESTORE}"
         repair = Repair.asking(cause, request, purpose, "Writes since then are lost.")
         return replace(repair, options=(("--member", name),), consent=Consent((name,)))
 

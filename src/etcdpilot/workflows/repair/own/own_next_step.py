@@ -31,8 +31,8 @@ from etcdpilot.model.plans.plans import PlanningInput
 from etcdpilot.model.repair_picture import Cure, HostState, Move, Picture
 from etcdpilot.model.reports.depth import Depth
 from etcdpilot.model.reports.diagnosis import Diagnosis
+from etcdpilot.model.state.observation import BEFORE_RESTORE
 from etcdpilot.model.state.operations import OpenOperation, OperationKind
-from etcdpilot.model.state.returned import BEFORE
 from etcdpilot.observing.starts.log_endings import log_report
 from etcdpilot.planning.checks.ownership import is_of_another_state, of_another_state
 from etcdpilot.planning.commands.open_operations import refusal_by
@@ -284,7 +284,7 @@ def stops_of_returned(inputs: PlanningInput) -> Remedy:
         machine = inputs.wanted.machine(name)
         host = inputs.observed.reachable[name]
         if host.runs:
-            lines.append(f"{name} runs with the data {BEFORE}. Stop it on {machine.host}:")
+            lines.append(f"{name} runs with the data {BEFORE_RESTORE}. Stop it on {machine.host}:")
             lines.append(platform_of(inputs.wanted).stop_command(machine, host))
     return Remedy(*lines)
 

@@ -12,7 +12,7 @@ from etcdpilot.hosts.data_directory.member_data import new_stamp
 from etcdpilot.model.advice import REPAIR_ON_HOSTS, Command, Remedy
 from etcdpilot.model.errors import ClusterFailed
 from etcdpilot.model.sentences import listed
-from etcdpilot.model.state.written_cluster import WrittenCluster
+from etcdpilot.model.state.rebuild_record import WrittenCluster
 from etcdpilot.model.units import plural
 from etcdpilot.observing.members.member_status import ask
 from etcdpilot.state.directory import LockedState

@@ -11,7 +11,7 @@ from etcdpilot.model.knowledge import Known, Unknown
 from etcdpilot.model.reports.starts import DataReport, Probe
 from etcdpilot.model.state.installed import InstalledMember, LogSource
 from etcdpilot.observing.installed.finder import next_containers
-from etcdpilot.observing.installed.stray_data import search_disks
+from etcdpilot.observing.installed.unmanaged import search_disks
 from etcdpilot.observing.starts.failed_starts import examine
 from etcdpilot.workflows.change.failed_starts import locate_member
 from etcdpilot.workflows.repair.rebuild.site import RebuildSite

@@ -20,7 +20,7 @@ from etcdpilot.model.errors import Refused
 from etcdpilot.model.losses import CopyOrigin, LossReport
 from etcdpilot.model.reports.kept_copies import split_name
 from etcdpilot.model.sentences import listed
-from etcdpilot.model.state.written_cluster import WrittenCluster
+from etcdpilot.model.state.rebuild_record import WrittenCluster
 from etcdpilot.workflows.backup.source_choice import ChosenSource
 
 

@@ -13,7 +13,7 @@ from etcdpilot.hosts.data_directory.member_data import MemberData
 from etcdpilot.model.advice import Command
 from etcdpilot.model.edits import MemberEdit
 from etcdpilot.model.reports.copies import DataCopy
-from etcdpilot.model.reports.disk_fillers import PRUNE
+from etcdpilot.model.reports.disk_room import PRUNE
 from etcdpilot.model.reports.evidence import ClusterEvidence
 from etcdpilot.model.reports.starts import StartEvidence
 from etcdpilot.model.state.installed import InstalledMember

@@ -21,7 +21,7 @@ from etcdpilot.model.reports.given_up import sides_of_survivors
 from etcdpilot.model.sentences import listed
 from etcdpilot.model.staged_data import DataOrigin
 from etcdpilot.model.state.restore_record import identity_of
-from etcdpilot.model.steps.node_steps import StartControlPlane, StopControlPlane
+from etcdpilot.model.steps.adoption_steps import StartControlPlane, StopControlPlane
 from etcdpilot.model.steps.restore_steps import (
     ActivateRestoredData,
     BlockStarts,

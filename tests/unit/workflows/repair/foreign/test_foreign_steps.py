@@ -16,7 +16,7 @@ from etcdpilot.model.findings import HealthQuestion
 from etcdpilot.model.knowledge import Unknown
 from etcdpilot.model.next_step import Repair
 from etcdpilot.model.repair_picture import Cure, Move
-from etcdpilot.model.reports.lost_member_probes import LostMemberProbes
+from etcdpilot.model.reports.connections import LostMemberProbes
 from etcdpilot.model.reports.raft_logs import Relation
 from etcdpilot.model.spec.containers import Engine
 from etcdpilot.model.spec.embedded_etcd import K3s

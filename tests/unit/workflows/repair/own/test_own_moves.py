@@ -21,8 +21,8 @@ from etcdpilot.model.knowledge import Unknown
 from etcdpilot.model.next_step import Deed, ManualTask, Repair, RepairRequest
 from etcdpilot.model.plans.plans import Refusal
 from etcdpilot.model.repair_picture import Cure, Move, Picture
+from etcdpilot.model.reports.connections import LostMemberProbes
 from etcdpilot.model.reports.copies import CopyKind
-from etcdpilot.model.reports.lost_member_probes import LostMemberProbes
 from etcdpilot.model.reports.raft_logs import RaftLog
 from etcdpilot.model.reports.room import COMPACT_ALL
 from etcdpilot.model.state.observation import EtcdObservation

@@ -12,10 +12,9 @@ from etcdpilot.model.reports.starts import Crash, StartFault
 from etcdpilot.model.spec.cluster import HostKind
 from etcdpilot.model.spec.pods import PodsSpec
 from etcdpilot.model.state.member_state import Standing
-from etcdpilot.model.state.observation import HostObservation
+from etcdpilot.model.state.observation import HostObservation, ReturnedMember
 from etcdpilot.model.state.operations import OpenOperation, OperationKind
 from etcdpilot.model.state.restore_record import Former
-from etcdpilot.model.state.returned import ReturnedMember
 from etcdpilot.planning.repair.classifier import Wishes
 from etcdpilot.planning.repair.member_verdicts import MemberJudge
 from etcdpilot.planning.repair.table import moves

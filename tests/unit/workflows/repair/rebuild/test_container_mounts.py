@@ -9,7 +9,7 @@ from etcdpilot.hosts.foreign.this_machine import LocalMachine
 from etcdpilot.model.errors import Refused
 from etcdpilot.model.spec.containers import ContainerPath, Engine, Storage
 from etcdpilot.model.state.installed import InstalledMember, LogSource
-from etcdpilot.observing.installed.stray_data import DiskTraces
+from etcdpilot.observing.installed.unmanaged import DiskTraces
 from etcdpilot.workflows.repair.rebuild import data_in_use
 from tests.unit.workflows.stopped_members import request, stopped_member
 

@@ -12,14 +12,14 @@ import pytest
 from etcdpilot.backups.plain_snapshot import BackupInput
 from etcdpilot.hosts.data_directory.member_data import MemberData
 from etcdpilot.libs.identifiers import as_hex
-from etcdpilot.libs.snapshot.table_values import StoredMember
+from etcdpilot.libs.snapshot.tables import StoredMember
 from etcdpilot.model.advice import Remedy
 from etcdpilot.model.consent import Consent, ShownCopy
 from etcdpilot.model.errors import HostFailed, Refused
 from etcdpilot.model.etcd.revisions import BUMP, revision_by_clock
 from etcdpilot.model.next_step import Repair
+from etcdpilot.model.reports.connections import LostMemberProbes
 from etcdpilot.model.reports.copies import CopyKind, DataCopy
-from etcdpilot.model.reports.lost_member_probes import LostMemberProbes
 from etcdpilot.model.state.old_logs import LogEnd
 from etcdpilot.model.state.restore_record import RestoreSource
 from etcdpilot.workflows.backup import source_choice

@@ -13,7 +13,7 @@ import pytest
 from etcdpilot.hosts.data_directory import member_data
 from etcdpilot.hosts.data_directory.member_data import BLOCKER, VACATE
 from etcdpilot.hosts.foreign.this_machine import LocalMachine
-from etcdpilot.libs.snapshot.table_values import StoredMember
+from etcdpilot.libs.snapshot.tables import StoredMember
 from etcdpilot.model.errors import (
     Busy,
     ClusterFailed,
@@ -22,7 +22,7 @@ from etcdpilot.model.errors import (
     Refused,
 )
 from etcdpilot.model.knowledge import Known
-from etcdpilot.model.reports.lost_member_probes import LostMemberProbes
+from etcdpilot.model.reports.connections import LostMemberProbes
 from etcdpilot.model.reports.starts import LogReport
 from etcdpilot.model.spec.managers import PLAIN
 from etcdpilot.model.state.installed import InstalledMember, LogSource
