@@ -182,7 +182,4 @@ class StepContext:
         self.recorded = recorded
 
     async def reconnect(self) -> None:
-        await self.connection.close()
-        before_change = self.connection.before_change
-        self.connection = open_connection(self.wanted, self.state, self.hosts.routes)
-        self.connection.before_change = before_change
+        await self.connection.reopen_as(open_connection(self.wanted, self.state, self.hosts.routes))

@@ -21,6 +21,7 @@ if TYPE_CHECKING:
     from etcdpilot.etcd.transport.channels import Tls
     from etcdpilot.etcd.transport.login import Password
     from etcdpilot.model.advice import Advice
+    from etcdpilot.model.etcd.comparison import MatchingKeys
     from etcdpilot.model.reports.member_blocks import MemberBlock
     from etcdpilot.model.reports.pods import PodsEvidence
     from etcdpilot.model.state.installed import InstalledMember
@@ -123,6 +124,7 @@ class ClusterConnection:
         self.peer_urls: dict[str, str] = {}  # by client URL, as the members' hosts show them
         self.reroute: Reroute | None = None
         self.raft_roles = RaftRoles()
+        self.matching_keys: MatchingKeys | None = None  # of the processes that it names
         self._client: CoreClient | None = None
         self._replaced: list[CoreClient] = []  # other tasks may still wait for their answers
 
@@ -232,6 +234,12 @@ class ClusterConnection:
             self._replaced.append(self._client)
             self._client = None
         return True
+
+    async def reopen_as(self, fresh: ClusterConnection) -> None:
+        """Go on with the endpoints and credentials of a `fresh` connection, under the same lock."""
+        await self.close()
+        fresh.before_change, fresh.matching_keys = self.before_change, self.matching_keys
+        vars(self).update(vars(fresh))
 
     async def close(self) -> None:
         while self._replaced:

@@ -31,6 +31,7 @@ class ClusterHosts:
         self._hosts: dict[str, asyncio.Task[Host]] = {}
         self.failed_logins: dict[tuple[str, int], str] = {}  # why, by host and port
         self.given_up: dict[tuple[str, int], str] = {}  # those that are not waited for again
+        self.not_back: set[str] = set()  # former members that were looked for in vain
         self.login_seconds: float | None = None  # for a first answer, if less than SSH allows
         self._watches: dict[tuple[str, int], LostHostWatch] = {}
         self.routes = MemberRoutes(self)

@@ -90,11 +90,11 @@ async def make_plan(
     # Opening the folder again would ask the store again, and fall back to the last copy.
     state: StateFolder | Path = records if chosen.wanted.state else chosen.state
     async with cluster_context.open_cluster(chosen.wanted, state, chosen.warnings) as context:
-        context.waived = waived
-        change = changes.apply()
-        found = await if_current(context, plan_if_allowed(context, change))
+        change = replace(changes.apply(), waived=waived)
+        context = change.on_its_terms(context)
+        found, newest = await if_current(context, plan_if_allowed(context, change))
         await require_known_identity(context)
-        found = await change.with_retention(context, found)
+        found = await change.with_retention(context, found, newest)
         if is_saved and not context.identity.formed:
             cluster_context.keep_assumed(context, "plan --out")
         return found

@@ -57,7 +57,7 @@ def save(
     """Take a backup from the healthiest member, and verify its checksum and every page. Its keys
     are compared with the member's: up to 32 MiB by a hash, and above that only in a sample,
     because a hash would delay writes."""
-    from etcdpilot.workflows.backup.backups import begin_new_stores, take_backup
+    from etcdpilot.workflows.backup.backups import begin_new_stores, has_own_store, take_backup
 
     chosen = call.choose_cluster()
     place = target or store_for(call, chosen, url)
@@ -65,7 +65,7 @@ def save(
     end_if_dry(f"Would save a backup to {getattr(place, 'url', place)}{pruning}.")
 
     async def take() -> Saved:
-        async with opened(chosen) as context:
+        async with opened(chosen, warns=not has_own_store(chosen.wanted)) as context:
             return await take_backup(context, place, member or "", chosen.root, scheduled=scheduled)
 
     if new_store and chosen.has_file and target is None:

@@ -29,7 +29,7 @@ from etcdpilot.workflows.backup.prune_copies import CopyPruner, claim_name
 from etcdpilot.workflows.context.copy_sites import sites_of
 from etcdpilot.workflows.context.kept_copies import copies_at
 from etcdpilot.workflows.repair.prune_locks import (
-    Confirm,
+    LockedPruner,
     foreign_members_locked,
     own_cluster_locked,
 )
@@ -63,7 +63,7 @@ class PruneRequest:
                 pruning = await pruner.judge()
                 say(self.preview_text(pruning))
                 return pruning
-            confirm_locks = await held.enter_async_context(locks)
+            pruner, confirm_locks = await held.enter_async_context(locks)
             pruning = await pruner.judge()
             say(self.preview_text(pruning))
             if not pruning.going:
@@ -80,7 +80,7 @@ class PruneRequest:
     @asynccontextmanager
     async def opened(
         self,
-    ) -> AsyncIterator[tuple[CopyPruner, AbstractAsyncContextManager[Confirm]]]:
+    ) -> AsyncIterator[tuple[CopyPruner, AbstractAsyncContextManager[LockedPruner]]]:
         """Find the copies, and yield them with the locks to take. No member needs to run."""
         call, place = self.call, (self.data_dir, self.wal_dir, self.tools_image)
         cluster = None if self.data_dir else call.choose_cluster()
@@ -89,7 +89,7 @@ class PruneRequest:
                 sites = await sites_of(own)
                 kept = await copies_at(sites, own.state)
                 pruner = CopyPruner(kept, sites, own, self.names, self.accepts_loss)
-                yield pruner, own_cluster_locked(own, kept.unexamined)
+                yield pruner, own_cluster_locked(pruner, own, kept.unexamined)
             return
         kept = await selected_copies(call, *place)
         async with selected_sites(call, *place) as (sites, _), AsyncExitStack() as stack:

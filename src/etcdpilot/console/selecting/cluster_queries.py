@@ -46,7 +46,7 @@ async def look_at_status(cluster: Cluster) -> Status:
 async def judge_status(cluster: Cluster, meanwhile: Callable[[Status], None]) -> Status:
     from etcdpilot.workflows.repair.advice import advised_status
 
-    async with opened(cluster, as_it_serves=True, needs_members=False) as context:
+    async with opened(cluster, as_it_serves=True, needs_members=False, warns=False) as context:
         return await advised_status(cluster, context, meanwhile)
 
 
@@ -89,7 +89,7 @@ async def look_at_cluster(
     from etcdpilot.workflows.doctor.diagnose import diagnose
 
     try:
-        async with opened(cluster, as_it_serves=True, needs_members=False) as context:
+        async with opened(cluster, as_it_serves=True, needs_members=False, warns=False) as context:
             found = await diagnose(context, depth, earlier, effort=effort)
             if not found.is_bad:
                 return found

@@ -363,12 +363,12 @@ def print_note(what: str) -> None:
 
 @asynccontextmanager
 async def opened(
-    cluster: Cluster, *, as_it_serves: bool = False, needs_members: bool = True
+    cluster: Cluster, *, as_it_serves: bool = False, needs_members: bool = True, warns: bool = True
 ) -> AsyncIterator[ClusterContext]:
     """Open the cluster for a command, and say if the members show that our records are outdated.
 
-    That takes the place of an error, and follows a success as a warning, unless the command has
-    checked it. `as_it_serves` leaves out a pending edit of TLS, and the warnings about the file.
+    That takes the place of an error, and follows a success if it `warns`: some commands say it by
+    themselves. `as_it_serves` leaves out a pending edit of TLS, and the warnings about the file.
     """
     if not cluster.owns_configuration:
         async with cluster.open(needs_members=needs_members) as context:
@@ -383,7 +383,7 @@ async def opened(
     async with cluster.open() as context:
         async with outdated_before_errors(context):
             yield context
-        if context.newest_generation is None and (outdated := await outdated_identity(context)):
+        if warns and (outdated := await outdated_identity(context)):
             print_note(f"{outdated.what} {outdated.why}")
 
 

@@ -114,7 +114,7 @@ class RepeatedLook:
     def _opened(self) -> AbstractAsyncContextManager[ClusterContext]:
         self.chosen = cluster = selected_again(self.chosen)
         named = replace(cluster, wanted=replace(cluster.wanted, name=cluster.name or self._name))
-        return opened(named, as_it_serves=True, needs_members=False)
+        return opened(named, as_it_serves=True, needs_members=False, warns=False)
 
     async def _diagnose(self, context: ClusterContext) -> Diagnosis:
         full = self._full

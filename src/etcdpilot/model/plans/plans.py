@@ -40,6 +40,7 @@ class PlanningInput(Struct, frozen=True):
     now: datetime
     files: Files
     handed_to: str = ""  # the leader by then, if an earlier step of the plan hands over
+    looked_at: ClusterSpec | None = None  # `wanted`, before a planner has varied it
 
     @property
     def entries(self) -> dict[str, MemberEntry]:
@@ -152,6 +153,8 @@ class Plan:
     # Only the loop that carries out the plan reads these. They are neither saved nor shown.
     clearance: GatePass | None = field(default=None, compare=False)  # for the gate
     waiting: Plan | None = field(default=None, compare=False)  # what is left to `apply`
+    # With the members that the planner has found beside those of the cluster file.
+    looked_at: ClusterSpec | None = field(default=None, compare=False, repr=False)
     # If this plan fails, the next one is made without the precaution of this name.
     precaution: str = field(default="", compare=False)
 

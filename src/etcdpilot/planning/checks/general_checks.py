@@ -188,7 +188,7 @@ def plan_of(
 
     planned = tuple(planned_steps(with_running_members(inputs, steps), start))
     plan = Plan(name, start, planned, with_workable_advice(all_refusals), warnings)
-    return with_safe_advice(plan, inputs)
+    return with_safe_advice(replace(plan, looked_at=inputs.looked_at), inputs)
 
 
 def plan_on_files(steps: Sequence[Step]) -> Plan:

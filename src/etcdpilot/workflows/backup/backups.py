@@ -113,10 +113,14 @@ async def follows_foreign(store: SnapshotStore, new: Manifest) -> bool:
 
 async def outdated_settings(context: ClusterContext) -> Known[Outdatedness] | Absent | Unknown:
     """Find out whether this machine is outdated, unless its backups stay in its state directory."""
-    backup = context.wanted.backup
-    if backup is None or backup.is_initial:
+    if not has_own_store(context.wanted):
         return Absent()
     return await find_outdatedness(context, HINT_SECONDS)
+
+
+def has_own_store(wanted: ClusterSpec) -> bool:
+    """Tell whether the backups of this cluster leave its state directory."""
+    return wanted.backup is not None and not wanted.backup.is_initial
 
 
 def with_doubts(

@@ -63,7 +63,7 @@ async def drill_locally(
         wanted, _ = cluster_file.read_file(folder / CLUSTER_FILE)
         try:
             async with cluster_context.open_cluster(wanted, state) as opened:
-                context = cluster_context.with_lock(opened, state)
+                context = cluster_context.with_lock(opened, state, None)
                 await restore_unasked(context, path, name, terms)
                 comparison = await compared(path, context.connection.client(), began)
             return Drilled(name, str(wanted.version), clock.monotonic() - began, comparison)

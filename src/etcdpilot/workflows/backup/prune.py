@@ -46,7 +46,7 @@ from etcdpilot.state.records import FORMER, FULLER_BACKUPS
 from etcdpilot.state.restores import under_way
 from etcdpilot.workflows.backup.backups import is_first_store
 from etcdpilot.workflows.change.applied_retention import note_retention, retention_in_force
-from etcdpilot.workflows.change.outdated_copies import find_outdatedness_patiently
+from etcdpilot.workflows.change.outdated_copies import ask_for_newest_patiently
 from etcdpilot.workflows.change.state_in_backups import keep_state_copy
 from etcdpilot.workflows.context.backup_stores import store_of
 from etcdpilot.workflows.context.cluster import Cluster
@@ -277,8 +277,7 @@ async def prune_both(
     every, newest = policy is not None, None
     if (policy or written.keep) and wanted.has_hosts and state.identity() is not None:
         async with open_cluster(wanted, root) as context:
-            outdated = await find_outdatedness_patiently(context)
-            newest = context.newest_generation
+            outdated, newest = await ask_for_newest_patiently(context)
         match outdated:
             case Known(lag) if every:
                 raise Outdated(lag.what, why=lag.why, remedy=lag.remedy)

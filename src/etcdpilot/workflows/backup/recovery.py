@@ -87,7 +87,7 @@ from etcdpilot.workflows.backup.survivors import (
 from etcdpilot.workflows.change.execute import execute
 from etcdpilot.workflows.change.gate import evidence_for_plan
 from etcdpilot.workflows.change.interface import Change, Dialog
-from etcdpilot.workflows.change.returned_members import include_returned_hosts
+from etcdpilot.workflows.change.returned_members import with_returned_hosts
 from etcdpilot.workflows.context.cluster import Cluster
 from etcdpilot.workflows.context.cluster_context import ClusterContext, LockedContext
 from etcdpilot.workflows.context.loss_survey import LossSurvey
@@ -136,8 +136,10 @@ class QuorumRecovery:
         """
         source = None
         if overtaken := self.overtaken_source(context.state):
+            context = await with_returned_hosts(context)
             source = await self.find_source(context, overtaken)
         elif not await self.continues(context):
+            context = await with_returned_hosts(context)
             source = await self.find_source(context, None)
         elif self.member and self.restore is None:
             require_same_choice(context.state, (self.member,))
@@ -205,7 +207,6 @@ class QuorumRecovery:
         options, logs = self.options, earlier.old_logs if earlier else None
         self.chosen = None
         self.needs_copies = begun(context.state) is not None
-        await include_returned_hosts(context)
         inputs = await restore_plans.observe_cluster(context)
         if logs:
             sides = []

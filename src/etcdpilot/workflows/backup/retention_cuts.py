@@ -7,6 +7,7 @@ from etcdpilot.libs.snapshot.values import RetentionPolicy
 from etcdpilot.model.errors import EtcdpilotError
 from etcdpilot.model.plans.plans import Plan, RetentionCut
 from etcdpilot.model.spec.backups import StreamSpec
+from etcdpilot.model.state.generations import Generation
 from etcdpilot.model.state.retention import Retention
 from etcdpilot.model.units import plural
 from etcdpilot.state.records import LAST_BACKUP
@@ -21,13 +22,15 @@ WIDER = (
 KEEP_ALL = RetentionPolicy(last=sys.maxsize)
 
 
-async def with_retention_cut(context: ClusterContext, plan: Plan) -> Plan:
+async def with_retention_cut(
+    context: ClusterContext, plan: Plan, newest: Generation | None
+) -> Plan:
     """Add what the cluster file keeps less than before, so that the user is asked about it.
 
     If the earlier retention is unknown, that is any backup which the present one deletes.
     """
     wanted, state = context.wanted, context.state
-    applied = recorded_file(wanted, state, context.newest_generation)
+    applied = recorded_file(wanted, state, newest)
     agreed = agreed_settings(state, applied)
     cuts, retention = cuts_of(wanted, state, agreed), Retention.of(wanted.backup)
     if agreed is None and retention.keep and state.read(LAST_BACKUP):

@@ -31,7 +31,7 @@ from etcdpilot.state.directory import StateFolder
 from etcdpilot.state.records import RECORDING
 from etcdpilot.workflows.backup.backups import outdated_settings, take_backup
 from etcdpilot.workflows.change.applied_retention import retention_in_force
-from etcdpilot.workflows.change.outdated_copies import find_outdatedness_patiently
+from etcdpilot.workflows.change.outdated_copies import ask_for_newest_patiently
 from etcdpilot.workflows.context.backup_stores import store_of, stores_of
 from etcdpilot.workflows.context.cluster import Cluster
 from etcdpilot.workflows.context.cluster_context import ClusterContext
@@ -269,12 +269,12 @@ async def keep_pruning(
             if not Lineage.of(chains.store.keyring.state).timelines:
                 continue
             async with opening() as context:
-                answer = await find_outdatedness_patiently(context)
+                answer, newest = await ask_for_newest_patiently(context)
             if isinstance(answer, Known | Unknown):
                 why = answer.value.what if isinstance(answer, Known) else answer.why
                 notes.says(f"! Old segments were not deleted: {why}")
                 continue
-            state, newest = StateFolder(cluster.state), context.newest_generation
+            state = StateFolder(cluster.state)
             retention = retention_in_force(cluster.wanted, state, newest, notes=True)
             expired = await expired_segments(chains, retention.stream)
             await delete_segments(chains, expired.segments)

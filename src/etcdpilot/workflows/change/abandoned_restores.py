@@ -24,13 +24,14 @@ from etcdpilot.state.restores import (
 from etcdpilot.workflows.change.cluster_lock import at_work
 
 if TYPE_CHECKING:
+    from etcdpilot.workflows.change.interface import Stage
     from etcdpilot.workflows.context.cluster_context import ClusterContext, LockedContext
 
 REMOVAL_SECONDS = 30.0
 
 
 @asynccontextmanager
-async def leaving_nothing_unpacked(context: LockedContext, command: str) -> AsyncIterator[None]:
+async def leaving_nothing_unpacked(stage: Stage) -> AsyncIterator[None]:
     """After the steps of any change, remove what it or an earlier restore has unpacked in vain.
 
     That includes an error and Ctrl-C. Only the operator keeps the files then: it tries again by
@@ -39,10 +40,11 @@ async def leaving_nothing_unpacked(context: LockedContext, command: str) -> Asyn
     try:
         yield
     except Exception, asyncio.CancelledError, KeyboardInterrupt:
-        if not context.wanted.is_from_resource:
-            await remove_unpacked(context)
+        if not stage.context.wanted.is_from_resource:
+            await remove_unpacked(stage.context)
         raise
-    if command not in RESTORES and context.done:
+    context = stage.context
+    if stage.change.command not in RESTORES and context.done:
         with suppress(EtcdpilotError):  # `down` works with a damaged record
             forget_called_off(context.state)
     await remove_unpacked(context)

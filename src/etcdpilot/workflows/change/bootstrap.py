@@ -4,23 +4,27 @@ This happens before planning, because a plan contains the token and the peer URL
 does no harm.
 """
 
+from copy import replace
 from functools import partial
 
 from etcdpilot.model.errors import Problem
 from etcdpilot.model.spec.bootstrap import with_settled
 from etcdpilot.model.spec.cluster import Discovery, Static
 from etcdpilot.state.records import BOOTSTRAP
-from etcdpilot.workflows.context.cluster_context import ClusterContext
+from etcdpilot.workflows.context.cluster_context import ClusterContext, FromFile
 
 
-async def settle_bootstrap(context: ClusterContext) -> None:
+async def with_settled_bootstrap(context: ClusterContext) -> ClusterContext:
     """Resolve the discovery token or the DNS names before a first start that needs them.
 
-    The result goes into `context.wanted`. A static or formed cluster is left as it is.
+    A static or formed cluster is left as it is.
     """
-    written, identity = context.written or context.wanted, context.state.identity()
-    if isinstance(written.bootstrap, Static) or (identity is not None and identity.formed):
-        return
+    identity = context.state.identity()
+    if not isinstance(context.origin, FromFile) or (identity is not None and identity.formed):
+        return context
+    written = context.origin.written
+    if isinstance(written.bootstrap, Static):
+        return context
     from etcdpilot.observing.names import look_at_names
     from etcdpilot.planning.checks.names import settled_names, warnings_of_names
 
@@ -34,8 +38,6 @@ async def settle_bootstrap(context: ClusterContext) -> None:
         observed = await look_at_names(with_settled(written, None), context.hosts)
         settled, warnings = settled_names(written, observed), warnings_of_names(written, observed)
         context.state.assume(BOOTSTRAP, settled)
-    context.wanted = context.hosts.wanted = with_settled(written, settled)
-    context.warnings = (
-        *context.warnings,
-        *(Problem("bootstrap", 0, 0, "", each) for each in warnings),
-    )
+    problems = (Problem("bootstrap", 0, 0, "", each) for each in warnings)
+    context = replace(context, origin=FromFile(written, (*context.warnings, *problems)))
+    return context.aimed_at(with_settled(written, settled))

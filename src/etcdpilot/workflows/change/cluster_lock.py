@@ -66,13 +66,11 @@ async def hosts_locked(
             # A lock of the kernel was held from this state directory, whose journal has the step.
             if context.wanted.abilities.lock is not LockPlace.KERNEL:
                 lock.taken_over = lock.before
-        context.lock, context.connection.before_change = lock, lock.confirm
-        context.hosts.before_change = lock.require
+        context.connection.before_change, context.hosts.before_change = lock.confirm, lock.require
         try:
-            yield with_lock(context, state)
+            yield with_lock(context, state, lock)
         finally:
-            context.lock, context.connection.before_change = None, None
-            context.hosts.before_change = None
+            context.connection.before_change = context.hosts.before_change = None
 
 
 def platform_lock(

@@ -22,12 +22,18 @@ from etcdpilot.state.runs import recorded
 from etcdpilot.workflows.change.cluster_lock import hosts_locked
 from etcdpilot.workflows.change.edited_file import EditedFile, read_and_edit
 from etcdpilot.workflows.change.final_checks import require_complete
-from etcdpilot.workflows.change.interface import Change, ChangeOutcome, Dialog, Goal, NeedsEdit
+from etcdpilot.workflows.change.interface import (
+    Change,
+    ChangeOutcome,
+    Dialog,
+    Goal,
+    NeedsEdit,
+    Stage,
+)
 from etcdpilot.workflows.change.lost_hosts import still_lost
 from etcdpilot.workflows.change.other_identity import outdated_before_errors, require_known_identity
 from etcdpilot.workflows.change.outdated_copies import if_current, outdated_first
 from etcdpilot.workflows.change.plan_loop import (
-    Stage,
     plan_if_allowed,
     require_as_saved,
     require_no_refusals,
@@ -76,7 +82,7 @@ async def execute(
             except NeedsEdit as needed:
                 change = needed.amend(change)
                 file = await read_and_edit(path, state, change)
-                context = await reopen(exit_stack, file, context)
+                context = await reopen(exit_stack, file, stage.context)
                 stage = replace(stage, context=context, change=file.limiting(change))
                 outcome = await run_stage(stage, file)
             show_outcome(outcome)
@@ -87,7 +93,7 @@ async def execute(
                 if not steps_done and not shows_empty:
                     dialog.show_plan(outcome.last)
                 if change.report is not None:
-                    await change.report(context)
+                    await change.report(stage.context)
                 return outcome
             change = replace(
                 next_change,
@@ -96,7 +102,7 @@ async def execute(
                 basis=change.basis and file.text,
             )
             file = await read_and_edit(path, state, change)
-            context = await reopen(exit_stack, file, context)
+            context = await reopen(exit_stack, file, stage.context)
 
 
 async def open_and_lock(
@@ -184,11 +190,12 @@ async def first_plan(cluster: Cluster, change: Change, dialog: Dialog | None) ->
     edited = cluster_context.open_cluster(file.wanted, state, file.warnings)
     async with edited as context, outdated_before_errors(context):
         await still_lost(context, change.lost)
-        context.waived = change.waived
+        context = change.on_its_terms(context)
         planning = plan_if_allowed(context, file.limiting(change))
-        plan = await if_current(context, planning, file.users_file)
+        plan, newest = await if_current(context, planning, file.users_file)
+        context = context.for_plan(plan)
         await require_known_identity(context)
-        plan = await change.with_retention(context, plan)
+        plan = await change.with_retention(context, plan, newest)
         if dialog is not None:
             dialog.show_plan(plan)
             require_no_refusals(plan)

@@ -9,8 +9,8 @@ from etcdpilot.model.sentences import listed
 from etcdpilot.planning.commands.apply import unfinished
 from etcdpilot.planning.commands.verdict import verdict
 from etcdpilot.workflows.change.answers import status_of_cluster
-from etcdpilot.workflows.change.interface import ChangeOutcome, Goal
-from etcdpilot.workflows.change.plan_loop import Stage, require_no_refusals
+from etcdpilot.workflows.change.interface import ChangeOutcome, Goal, Stage
+from etcdpilot.workflows.change.plan_loop import require_no_refusals
 
 SETTLING_SECONDS = 10.0  # for an election, or a busy member, right after the last step
 

@@ -50,6 +50,7 @@ if TYPE_CHECKING:
     from etcdpilot.model.plans.plans import Plan
     from etcdpilot.model.spec.cluster import FileText
     from etcdpilot.state.directory import LockedState
+    from etcdpilot.workflows.change.interface import Stage
     from etcdpilot.workflows.context.cluster_context import LockedContext
 
 MOST_ANCESTORS = 100
@@ -67,10 +68,10 @@ class StageGenerations:
     the generations that the hosts had before the plan.
     """
 
-    context: LockedContext
+    stage: Stage
     on_hosts: HostGenerations
+    newest: Generation | None  # before the plan
     files: tuple[FileText, ...]
-    is_automatic: bool  # the change was started by `upkeep run`
     needs_steps: bool = False  # without a step, the stage says nothing about `files`
     applies_retention: bool = False  # otherwise, an edit of `keep` in `files` stays pending
     has_begun: bool = False
@@ -78,6 +79,10 @@ class StageGenerations:
     unfinished_before: tuple[SettingChange, ...] = ()  # the edits that earlier commands had begun
     # The parts of the state as the copy in the backups should have them.
     copied: dict[str, str] = field(default_factory=dict)
+
+    @property
+    def context(self) -> LockedContext:
+        return self.stage.context
 
     def applied_files(self, plan: Plan) -> tuple[FileText, ...]:
         """Return the versions of the cluster file that count as applied by this stage.
@@ -163,7 +168,7 @@ class StageGenerations:
             state.write(LINEAGE_SUFFIX, f"-{secrets.token_hex(4)}")
         parent = latest(state, self.on_hosts)
         made = authorship(
-            UPKEEP if self.is_automatic else state.command, parent, context.clock.now()
+            UPKEEP if self.stage.change.is_automatic else state.command, parent, context.clock.now()
         )
         before = parent.file if parent else None
         applied = self._with_files(before, files, made)
@@ -189,7 +194,9 @@ class StageGenerations:
             keep_applied(state, applied, files[-1].text)
         if applied is not None and context.wanted.file is not None:
             # No person has seen an edit of `upkeep`. If it vanishes, that is an accident.
-            is_unseen = is_finished and self.is_automatic and applied.made.command == UPKEEP
+            is_unseen = (
+                is_finished and self.stage.change.is_automatic and applied.made.command == UPKEEP
+            )
             note_had(state, context.wanted.file.path, None if is_unseen else applied)
         if self.has_begun or files:
             await publish(context, parent, self.on_hosts, may_replace_others=bool(files))

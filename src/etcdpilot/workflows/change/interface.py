@@ -3,6 +3,8 @@
 from __future__ import annotations
 
 from collections.abc import Awaitable, Callable, Sequence
+from copy import replace
+from dataclasses import dataclass, field
 from enum import Enum, auto
 from pathlib import Path
 from typing import TYPE_CHECKING, Protocol
@@ -29,8 +31,11 @@ if TYPE_CHECKING:
     from etcdpilot.model.reports.status import Status
     from etcdpilot.model.reports.way_back import WayBack
     from etcdpilot.model.spec.cluster import ClusterSpec
+    from etcdpilot.model.spec.files import FileToWrite
+    from etcdpilot.model.state.generations import Generation
+    from etcdpilot.model.state.lost_hosts import LostHost
     from etcdpilot.model.state.restore_record import GivenUpCopy
-from etcdpilot.model.state.recorded_state import LostHost
+    from etcdpilot.state.runs import RunRecord
 
 
 class CurrentFile(Struct, frozen=True):
@@ -49,6 +54,7 @@ class CurrentFile(Struct, frozen=True):
 
 Planner = Callable[[ClusterContext], Awaitable[Plan]]
 Limit = Callable[[ClusterContext, Plan], Awaitable[Plan]]
+ShowRetention = Callable[[ClusterContext, Plan, "Generation | None"], Awaitable[Plan]]
 Edit = Callable[[CurrentFile], Awaitable[str]]
 Shortfall = Callable[[ClusterContext], Awaitable[LeftUnhealthy | None]]
 NextStage = Callable[[LockedContext, "ChangeOutcome"], Awaitable["Change | None"]]
@@ -124,7 +130,8 @@ class Change(Struct, frozen=True):
     read_copies: Copies = NO_COPIES  # on volumes that the gate cannot read
     repair_id: str = ""  # of the `repair` that it is a part of
     # adds to a plan what a narrower `keep` deletes; without it, such an edit stays pending
-    show_retention: Limit = no_limit
+    show_retention: ShowRetention | None = None
+    save_snapshot: operations.SnapshotSaver | None = None  # while a learner fills
 
     @property
     def is_automatic(self) -> bool:
@@ -134,11 +141,20 @@ class Change(Struct, frozen=True):
     @property
     def applies_retention(self) -> bool:
         """Tell whether this change may narrow the retention of backups. A repair never does."""
-        return self.show_retention is not no_limit and not self.repair_id
+        return self.show_retention is not None and not self.repair_id
 
-    async def with_retention(self, context: ClusterContext, plan: Plan) -> Plan:
-        """Complete the plan that the user sees. Call it after the check for outdated copies."""
-        return await self.show_retention(context, plan) if self.applies_retention else plan
+    async def with_retention(
+        self, context: ClusterContext, plan: Plan, newest: Generation | None
+    ) -> Plan:
+        """Complete the plan that the user sees. The check for outdated copies gives `newest`."""
+        if self.show_retention is None or not self.applies_retention:
+            return plan
+        return await self.show_retention(context, plan, newest)
+
+    def on_its_terms[Context: ClusterContext](self, context: Context) -> Context:
+        """Return the context that tells planners what is waived, and whether this is a repair."""
+        terms = replace(context.terms, waived=self.waived, repair_id=self.repair_id)
+        return replace(context, terms=terms)
 
     @property
     def title(self) -> str:
@@ -186,6 +202,22 @@ class Dialog(Protocol):
         A command may go on with another change, but it must end with the last `unhealthy`, unless
         that is None.
         """
+
+
+@dataclass
+class Stage:
+    """Holds how far one stage of a change has come. Only the loop over its plans changes that."""
+
+    context: LockedContext  # a new one follows each plan and each step
+    change: Change
+    dialog: Dialog
+    record: RunRecord
+    shows_empty: bool = True  # whether a plan that changes nothing is shown
+    # The units that a restore replaces. A later plan may be the one that starts the members.
+    own_units: dict[str, list[FileToWrite]] = field(default_factory=dict)
+
+    def __post_init__(self) -> None:
+        self.context = self.change.on_its_terms(self.context)
 
 
 class ChangeOutcome(Struct, frozen=True):

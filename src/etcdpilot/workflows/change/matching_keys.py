@@ -33,13 +33,13 @@ async def look_and_compare(context: ClusterContext, effort: Effort) -> ClusterEv
     connection, roster = context.connection, context.wanted.roster
     if effort is Effort.NONE:
         return await look_at_members(connection, roster, effort=effort)
-    earlier = context.matching_keys
+    earlier = connection.matching_keys
     if earlier and timedelta(0) <= context.clock.now() - earlier.compared_at < LONGEST:
         evidence = await look_at_members(connection, roster, effort=Effort.NONE)
         if still_holds(earlier, evidence):
             return with_digest(evidence, earlier.digest)
     evidence = await look_at_members(connection, roster, effort=effort)
-    context.matching_keys = match_in(evidence, context.clock.now())
+    connection.matching_keys = match_in(evidence, context.clock.now())
     return evidence
 
 

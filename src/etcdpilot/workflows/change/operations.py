@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import AsyncGenerator, Callable
+from collections.abc import AsyncGenerator, Awaitable, Callable
 from copy import replace
 from functools import partial
 from typing import TYPE_CHECKING
@@ -22,14 +22,14 @@ from etcdpilot.observing.recorded_state import remember_identity
 from etcdpilot.state.schedules import missing_schedules
 from etcdpilot.state.users import password_of
 from etcdpilot.state.watches import note_restarted
-from etcdpilot.workflows.change.bootstrap import settle_bootstrap
+from etcdpilot.workflows.change.bootstrap import with_settled_bootstrap
 from etcdpilot.workflows.change.planning_input import (
     look,
     look_at_whole_cluster,
     record_identity,
     record_member_ids,
 )
-from etcdpilot.workflows.change.returned_members import include_returned_hosts
+from etcdpilot.workflows.change.returned_members import with_returned_hosts
 from etcdpilot.workflows.context.cluster_context import (
     RELEASE,
     ClusterContext,
@@ -42,6 +42,7 @@ if TYPE_CHECKING:
     from collections.abc import Mapping
 
     from etcdpilot.applying.executor import StepExecutor
+    from etcdpilot.backups.save import Saved
     from etcdpilot.drivers.member_volume import RejoinVolume
     from etcdpilot.model.plans.agreement import ComparedVoters
     from etcdpilot.model.plans.plans import Plan, PlanningInput
@@ -50,6 +51,8 @@ if TYPE_CHECKING:
     from etcdpilot.model.spec.files import FileToWrite
     from etcdpilot.model.state.recorded_state import RecordedState
     from etcdpilot.state.journal import Journal
+
+type SnapshotSaver = Callable[[ClusterContext], Awaitable[Saved | None]]
 
 EMPTY = "empty"  # if waived, a new cluster is created beside backups of its name
 STOPPING = Trait.MAY_COST_QUORUM | Trait.SWITCHES_FAILOVER
@@ -62,8 +65,8 @@ async def plan(context: ClusterContext, *, is_apply: bool = False) -> Plan:
     steps use. `is_apply`: the command is meant to roll out changes of these files, so a faulty one
     stops it. It also ends the watches that an earlier change has left open.
     """
-    await settle_bootstrap(context)
-    await include_returned_hosts(context)
+    context = await with_settled_bootstrap(context)
+    context = await with_returned_hosts(context)
     inputs = await look_at_whole_cluster(context)
     full_plan = plan_from_inputs(context, inputs, ends_watches=is_apply)
     if is_apply:
@@ -170,6 +173,7 @@ async def apply(
     own_units: dict[str, list[FileToWrite]] | None = None,
     volumes: Mapping[str, RejoinVolume] | None = None,
     is_automatic: bool = False,
+    save_snapshot: SnapshotSaver | None = None,
 ) -> AsyncGenerator[Event]:
     """Carry out the steps of an agreed plan, and yield an event as each begins and ends.
 
@@ -177,6 +181,7 @@ async def apply(
     `require_going_on` and `show`, see `applying.engine.carry_out`. Raises StalePlanError, after its
     event, if the cluster is not as the next step expects.
     """
+    context = context.for_plan(agreed)
     recorded = load_records(context, agreed)
     await prepare(context, agreed)  # its work in the background goes on during the imports
     from etcdpilot.applying.engine import carry_out
@@ -187,6 +192,7 @@ async def apply(
     executor = make_executor(context, recorded, journal_of(context, is_automatic=is_automatic))
     executor.compared = compared or executor.compared
     executor.volumes = volumes or {}
+    executor.save_snapshot = partial(save_snapshot, context) if save_snapshot else None
     if own_units is not None:
         executor.own_units = own_units
     executor.begin(agreed)
@@ -207,7 +213,6 @@ async def apply(
             async for event in carry_out(agreed, executor, after_step, show):
                 if isinstance(event, Done):
                     event = replace(event, kept_at=executor.kept_at, snapshot=executor.snapshot)
-                    context.done.append(event.step)
                     note_restarted(context.state, hosts_with_trait([event.step], Trait.RESTARTS))
                 if isinstance(event, PlanBecameStale):
                     await roll_back_if_ended(event)
@@ -216,7 +221,6 @@ async def apply(
                 yield event
         executor.finish()
     finally:
-        context.connection = executor.connection
         if context.lock is not None:
             context.lock.end()
 
@@ -255,7 +259,6 @@ def make_executor(
     executor.lock = context.lock
     executor.is_repair = bool(context.repair_id)
     executor.installed = context.installed
-    executor.save_snapshot = context.save_snapshot
     return executor
 
 
@@ -276,7 +279,7 @@ async def start(context: ClusterContext) -> Plan:
     """
     from etcdpilot.planning.commands.up import is_housekeeping, start_plan
 
-    await settle_bootstrap(context)
+    context = await with_settled_bootstrap(context)
     inputs = await look_at_whole_cluster(context)
     full_plan = plan_from_inputs(context, inputs)
     if not inputs.has_formed:

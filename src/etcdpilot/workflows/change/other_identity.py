@@ -42,9 +42,10 @@ async def outdated_identity(context: ClusterContext) -> Outdatedness | None:
     if not (ids := unknown_ids(context)):
         return None
     from etcdpilot.model.state.generations import Outdatedness
-    from etcdpilot.workflows.change.outdated_copies import find_outdatedness_patiently
+    from etcdpilot.workflows.change.outdated_copies import ask_for_newest_patiently
 
-    match await find_outdatedness_patiently(context):
+    answer, _ = await ask_for_newest_patiently(context)
+    match answer:
         case Known(outdated):
             return outdated
         case Absent():

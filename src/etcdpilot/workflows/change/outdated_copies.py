@@ -174,13 +174,21 @@ async def find_outdatedness(
     Absent means that both are current, or that there is nothing to lag behind: the state has no
     cluster, or the cluster has no hosts.
     """
+    answer, _ = await ask_for_newest(context, seconds, before_edit)
+    return answer
+
+
+async def ask_for_newest(
+    context: ClusterContext, seconds: float | None, before_edit: FileText | None = None
+) -> tuple[Known[Outdatedness] | Absent | Unknown, Generation | None]:
+    """Return the answer of `find_outdatedness`, and the newest generation on which it rests."""
     if not context.wanted.has_hosts or context.state.identity() is None:
-        return Absent()
+        return Absent(), None
     on_hosts = await read_generations(context.wanted, context.hosts, seconds)
-    context.newest_generation = latest(context.state, on_hosts)
+    newest = latest(context.state, on_hosts)
     if outdated := outdatedness(context, on_hosts, before_edit):
-        return Known(outdated)
-    return missing_answers(context, on_hosts) or Absent()
+        return Known(outdated), newest
+    return missing_answers(context, on_hosts) or Absent(), newest
 
 
 def missing_answers(context: ClusterContext, on_hosts: HostGenerations) -> Unknown | None:
@@ -203,12 +211,12 @@ def missing_answers(context: ClusterContext, on_hosts: HostGenerations) -> Unkno
     )
 
 
-async def find_outdatedness_patiently(
+async def ask_for_newest_patiently(
     context: ClusterContext,
-) -> Known[Outdatedness] | Absent | Unknown:
-    """Do the same for a deletion. It waits for slow hosts, but only if it needs their answers."""
-    outdated = await find_outdatedness(context, HINT_SECONDS)
-    return await find_outdatedness(context, None) if isinstance(outdated, Unknown) else outdated
+) -> tuple[Known[Outdatedness] | Absent | Unknown, Generation | None]:
+    """Ask before a deletion. This waits for slow hosts, but only if it needs their answers."""
+    answer, newest = await ask_for_newest(context, HINT_SECONDS)
+    return await ask_for_newest(context, None) if isinstance(answer, Unknown) else (answer, newest)
 
 
 async def require_current(
@@ -216,7 +224,6 @@ async def require_current(
 ) -> HostGenerations:
     """Raise Outdated if our state or cluster file is old. Return the hosts' generations."""
     on_hosts = await read_generations(context.wanted, context.hosts)
-    context.newest_generation = latest(context.state, on_hosts)
     if outdated := outdatedness(context, on_hosts, before_edit):
         raise Outdated(outdated.what, why=outdated.why, remedy=outdated.remedy)
     return on_hosts
@@ -247,8 +254,7 @@ async def outdated_first(
             async with AsyncExitStack() as stack:
                 if opened is None:
                     opened = await stack.enter_async_context(open_cluster(wanted, state))
-                opened.waived = waived
-                answer = await find_outdatedness(opened, HINT_SECONDS, file)
+                answer = await find_outdatedness(opened.waiving(*waived), HINT_SECONDS, file)
         if not isinstance(answer, Known):
             raise
         outdated = answer.value
@@ -257,16 +263,16 @@ async def outdated_first(
 
 async def if_current[Result](
     context: ClusterContext, planning: Awaitable[Result], before_edit: FileText | None = None
-) -> Result:
-    """Return the result of `planning`, but raise Outdated if the state or cluster file is old.
+) -> tuple[Result, Generation | None]:
+    """Return the result of `planning` and the newest generation, unless this machine is outdated.
 
     Both run at once, so that nobody waits twice for a host that is down. So `planning` must change
     nothing. Outdated takes the place of any other error.
     """
     task = asyncio.ensure_future(planning)
     try:
-        await require_current(context, before_edit)
-        return await task
+        on_hosts = await require_current(context, before_edit)
+        return await task, latest(context.state, on_hosts)
     finally:
         task.cancel()
         await asyncio.gather(task, return_exceptions=True)

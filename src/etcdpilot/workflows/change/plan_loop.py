@@ -7,8 +7,6 @@ from contextlib import aclosing
 from copy import replace
 from datetime import timedelta
 
-from msgspec import Struct, field
-
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.code_names import WOULD_LOSE_WRITES
 from etcdpilot.model.errors import ClusterFailed, HostFailed, StalePlanError, VotersDiffer
@@ -16,34 +14,21 @@ from etcdpilot.model.next_step import RESTORES
 from etcdpilot.model.plans.plans import Plan
 from etcdpilot.model.plans.runs import Done, Event, Planned
 from etcdpilot.model.plans.saved_plans import first_difference, without_reason
-from etcdpilot.model.spec.files import FileToWrite
+from etcdpilot.model.state.generations import Generation
 from etcdpilot.model.steps.step_facts import DataEffect, Trait, affected, hosts_with_trait
 from etcdpilot.planning.checks.guard_files import without_guard_files
-from etcdpilot.state.runs import RunRecord
 from etcdpilot.workflows.change import lost_hosts, open_operations, operations
 from etcdpilot.workflows.change.generations import StageGenerations
-from etcdpilot.workflows.change.interface import Agreement, Change, CheckedPlan, Dialog, Goal
+from etcdpilot.workflows.change.interface import Agreement, Change, CheckedPlan, Goal, Stage
 from etcdpilot.workflows.change.lost_members import require_lost
 from etcdpilot.workflows.change.peer_reach import with_peers_in_reach
 from etcdpilot.workflows.change.room import with_room_to_join
 from etcdpilot.workflows.change.way_back import record_given_up
-from etcdpilot.workflows.context.cluster_context import ClusterContext, LockedContext
+from etcdpilot.workflows.context.cluster_context import ClusterContext
 
 FRESH = timedelta(seconds=3)
 ATTEMPTS = 5  # plans, if the cluster keeps changing, for example because members are starting
 ATTEMPTS_PER_MEMBER = 2  # one with a fatal configuration ends and starts until it is corrected
-
-
-class Stage(Struct, frozen=True):
-    """One stage of a change: the locked cluster, the user's dialog, and the record of the run."""
-
-    context: LockedContext
-    change: Change
-    dialog: Dialog
-    record: RunRecord
-    shows_empty: bool = True  # whether a plan that changes nothing is shown
-    # The units that a restore replaces. A later plan may be the one that starts the members.
-    own_units: dict[str, list[FileToWrite]] = field(default_factory=dict)
 
 
 async def follow_plans(
@@ -60,15 +45,15 @@ async def follow_plans(
     the first step. If the stage `edits` the cluster file, the user is asked even about a plan
     without steps.
     """
-    context = stage.context
     change = stage.change
+    newest = generations.newest if generations else None
     is_saved_plan = change.expected is not None
     first: Plan | None = None
     agreed: Plan | None = None
-    attempts = ATTEMPTS + ATTEMPTS_PER_MEMBER * len(context.wanted.members)
+    attempts = ATTEMPTS + ATTEMPTS_PER_MEMBER * len(stage.context.wanted.members)
     for attempt in range(1, attempts + 1):
-        checked, agreed = await agreed_plan(stage, agreed, edits=edits)
-        plan = checked.plan
+        checked, agreed = await agreed_plan(stage, agreed, newest, edits=edits)
+        context, plan = stage.context, checked.plan
         if first is None:
             first = plan
             await after_agreement(plan)
@@ -85,7 +70,7 @@ async def follow_plans(
         except ClusterFailed, HostFailed:
             if not plan.precaution or is_saved_plan:
                 raise
-            context.waived |= {plan.precaution}
+            stage.context = stage.context.waiving(plan.precaution)
         except StalePlanError as error:
             needs_repair = isinstance(error, VotersDiffer) and not change.repair_id
             if attempt == attempts or is_saved_plan or needs_repair:
@@ -97,24 +82,24 @@ async def follow_plans(
             remedy=Remedy("Find out why, then run the same command again:", Command("doctor")),
         )
     assert first is not None
-    open_operations.close_finished_operations(context, change.command, plan)
+    open_operations.close_finished_operations(stage.context, change.command, plan)
     return first, plan
 
 
 async def agreed_plan(
-    stage: Stage, agreed: Plan | None, *, edits: bool
+    stage: Stage, agreed: Plan | None, newest: Generation | None, *, edits: bool
 ) -> tuple[CheckedPlan, Plan]:
     """Make the next plan and get the user's agreement. Return it, and the last plan agreed to.
 
     The two differ if an earlier answer covers the new plan. If the user took long to answer and the
     plan touches data, it is made again, because the comparison of the copies is out of date.
     """
-    context = stage.context
     for _ in range(ATTEMPTS):
-        checked = await checked_plan(context, stage.change)
+        checked = await checked_plan(stage.context, stage.change)
         plan = checked.plan
+        context = stage.context = stage.context.for_plan(plan)
         if agreed is None:
-            plan = await stage.change.with_retention(context, plan)
+            plan = await stage.change.with_retention(context, plan, newest)
         asked_at = context.clock.now()
         agreed = await get_agreement(stage, plan, agreed, edits=edits)
         if context.clock.now() - asked_at < FRESH or not touches_data(plan, context):
@@ -142,7 +127,7 @@ async def plan_if_allowed(
     context: ClusterContext, change: Change, *, is_trial: bool = False
 ) -> Plan:
     """Return the checked plan of a change, for callers that only show or judge it."""
-    return (await checked_plan(context, change, is_trial=is_trial)).plan
+    return (await checked_plan(change.on_its_terms(context), change, is_trial=is_trial)).plan
 
 
 async def checked_plan(
@@ -161,6 +146,7 @@ async def checked_plan(
         lost_hosts.assume_lost(context, lost_hosts.hosts_of_members(context, change.lost))
 
     plan = await change.plan(context)
+    context = context.for_plan(plan)
     plan = await change.limit(context, plan)
     plan = replace(plan, warnings=(*plan.warnings, *cautions))
 
@@ -178,7 +164,7 @@ async def checked_plan(
         from etcdpilot.workflows.change.preconditions import with_preconditions
 
         plan = await with_preconditions(plan, context)
-    return replace(checked, plan=plan)
+    return replace(checked, plan=replace(plan, looked_at=context.wanted))
 
 
 async def with_trial_checked(plan: Plan, context: ClusterContext) -> Plan:
@@ -299,11 +285,14 @@ async def follow_plan(
         own_units=stage.own_units,
         volumes=stage.change.volumes,
         is_automatic=stage.change.is_automatic,
+        save_snapshot=stage.change.save_snapshot,
     )
     async with aclosing(events):
         async for event in events:
             try:
-                if generations is not None and isinstance(event, Done):
-                    await generations.after_step()
+                if isinstance(event, Done):
+                    stage.context = replace(stage.context, done=(*stage.context.done, event.step))
+                    if generations is not None:
+                        await generations.after_step()
             finally:
                 show(event)

@@ -55,22 +55,24 @@ async def look(context: ClusterContext, recorded: RecordedState | None = None) -
 
     recorded = recorded or remember_identity(context.identity)
     files = all_files(context.wanted, recorded)
-    if context.shared_look is not None:
-        now = context.clock.now()
-        inputs = PlanningInput(context.wanted, context.shared_look, recorded, now, files)
+    if shared := context.terms.shared_look:
+        inputs = PlanningInput(context.wanted, shared, recorded, context.clock.now(), files)
         return with_whole_list(context.state, inputs)
     extra_files = kept_schedules(context.wanted, recorded)
     to_read = {name: (*each, *extra_files.get(name, ())) for name, each in files.items()}
     to_read = with_lists_to_read(context.wanted, to_read)
     observed = await observe(context.wanted, to_read, context.hosts, context.connection, recorded)
     last_used = last_certificates(context.wanted, observed)
-    if await expect_http(context, observed) or last_used:
+    with_http = await expecting_http(context, observed)
+    if with_http or last_used:
+        context = with_http or context
         to_read = {name: (*each, *last_used.get(name, ())) for name, each in to_read.items()}
         observed = await observe(
             context.wanted, to_read, context.hosts, context.connection, recorded
         )
     observed = await with_doubtful_data(context, observed)
-    inputs = PlanningInput(context.wanted, observed, recorded, context.clock.now(), files)
+    wanted, now = context.wanted, context.clock.now()
+    inputs = PlanningInput(wanted, observed, recorded, now, files, looked_at=wanted)
     notice_returns(context, inputs)
     return with_whole_list(context.state, inputs)
 
@@ -91,26 +93,25 @@ async def with_doubtful_data(context: ClusterContext, observed: Observation) -> 
     return await with_stored_data(observed, wanted, context.hosts)
 
 
-async def expect_http(context: ClusterContext, observed: Observation) -> bool:
-    """Reconnect without TLS to members that unexpectedly serve http. Return whether there are any.
+async def expecting_http(context: ClusterContext, observed: Observation) -> ClusterContext | None:
+    """Reconnect without TLS to members that unexpectedly serve http, or return None if none does.
 
     That happens if an unfinished change to http was taken back in the cluster file.
     """
     from etcdpilot.planning.converge.encryption import changed_to_http
 
-    members = changed_to_http(context.wanted, observed)
-    unexpected = {
-        each.name: each for each in members if each.name not in context.connection.maybe_plain
-    }
+    wanted = context.wanted
+    unexpected = {each.name: each for each in changed_to_http(wanted, observed)}
+    for member in (*wanted.members, *wanted.before):
+        if member.advertise_client_urls[0].startswith("http:"):
+            unexpected.pop(member.name, None)
     if not unexpected:
-        return False
-    before = {each.name: each for each in context.wanted.before} | unexpected
-    context.wanted = context.hosts.wanted = replace(context.wanted, before=tuple(before.values()))
-    old_connection = context.connection
-    await old_connection.close()
-    context.connection = open_connection(context.wanted, context.state, context.hosts.routes)
-    context.connection.before_change = old_connection.before_change
-    return True
+        return None
+    before = {each.name: each for each in wanted.before} | unexpected
+    wanted = replace(wanted, before=tuple(before.values()))
+    context = context.aimed_at(wanted)
+    await context.connection.reopen_as(open_connection(wanted, context.state, context.hosts.routes))
+    return context
 
 
 async def look_at_whole_cluster(context: ClusterContext) -> PlanningInput:
@@ -169,7 +170,7 @@ def record_identity(context: ClusterContext) -> RecordedState:
     import secrets
 
     wanted = context.wanted
-    stored = context.external_identity or context.state.identity()
+    stored = context.known_identity
     if stored is None:
         token = wanted.token or f"{wanted.name}-{secrets.token_hex(16)}"
         identity = new_identity(wanted, token)

@@ -70,18 +70,17 @@ async def look_at_old_hosts(
     return {machine: host for machine, host in zip(machines, hosts, strict=True) if host}
 
 
-async def include_returned_hosts(context: ClusterContext) -> None:
+async def with_returned_hosts(context: ClusterContext) -> ClusterContext:
     """Add to the former members those hosts that are back with data from before a restore.
 
-    The plan then covers them, and sets that data aside.
+    The plan then covers them, and sets that data aside. The others are waited for only once.
     """
-    former_ids = context.connection.former_ids
-    if not former_ids or context.left_hosts_asked:
-        return
-    context.left_hosts_asked = True
-    hosts = await look_at_old_hosts(context, left_machines(context.wanted, context.state))
-    back = (machine for machine, host in hosts.items() if host.data.cluster_id in former_ids)
-    former = (*context.wanted.former, *back)
-    if former != context.wanted.former:
-        context.shared_look = None  # it lacks these hosts
-    context.wanted = context.hosts.wanted = replace(context.wanted, former=former)
+    former_ids, wanted = context.connection.former_ids, context.wanted
+    if not former_ids or context.terms.shared_look:
+        return context
+    machines = left_machines(wanted, context.state)
+    machines = tuple(each for each in machines if each.name not in context.hosts.not_back)
+    hosts = await look_at_old_hosts(context, machines)
+    back = [machine for machine, host in hosts.items() if host.data.cluster_id in former_ids]
+    context.hosts.not_back.update(each.name for each in machines if each not in back)
+    return context.aimed_at(replace(wanted, former=(*wanted.former, *back)))

@@ -12,6 +12,7 @@ from etcdpilot.model.member_refs import retired
 from etcdpilot.model.next_step import RESTORES
 from etcdpilot.model.plans.plans import Plan
 from etcdpilot.model.spec.cluster import FileText
+from etcdpilot.model.state.generations import Generation
 from etcdpilot.model.steps.member_steps import AddLearner, RemoveMember
 from etcdpilot.model.steps.step_facts import Trait, hosts_with_trait
 from etcdpilot.planning.commands.apply import unfinished
@@ -26,41 +27,37 @@ from etcdpilot.workflows.change.cluster_lock import write_pending_records
 from etcdpilot.workflows.change.edited_file import EditedFile, forget_replaced, replace_text
 from etcdpilot.workflows.change.final_checks import final_status
 from etcdpilot.workflows.change.generations import StageGenerations
-from etcdpilot.workflows.change.interface import ChangeOutcome, CheckedPlan, Goal
+from etcdpilot.workflows.change.interface import ChangeOutcome, CheckedPlan, Goal, Stage
 from etcdpilot.workflows.change.lost_hosts import forget_replaced_hosts, record_late_silence
 from etcdpilot.workflows.change.open_operations import abandon_destruction
-from etcdpilot.workflows.change.outdated_copies import require_current
-from etcdpilot.workflows.change.plan_loop import Stage, follow_plan, follow_plans
+from etcdpilot.workflows.change.outdated_copies import latest, require_current
+from etcdpilot.workflows.change.plan_loop import follow_plan, follow_plans
 from etcdpilot.workflows.change.way_back import ending_with_way_back
-from etcdpilot.workflows.context.cluster_context import ClusterContext, LockedContext
+from etcdpilot.workflows.context.cluster_context import LockedContext
 from etcdpilot.workflows.context.machines import note_machines, note_new_addresses
 
 
 async def run_stage(stage: Stage, file: EditedFile) -> ChangeOutcome:
     """Plan, confirm and apply one stage of a change, record the result, and check the health."""
-    context = stage.context
-    configure_context(stage)
     generations = await check_generations(stage, file)
 
     after_agreement = partial(write_agreed, stage, file)
-    async with (
-        leaving_nothing_unpacked(context, stage.change.command),
-        ending_with_way_back(context, stage.change, stage.dialog),
-    ):
+    async with leaving_nothing_unpacked(stage), ending_with_way_back(stage):
         first, last = await follow_plans(stage, after_agreement, generations, edits=file.differs)
+    context = stage.context
     steps_done = len(context.done)
 
     keep_root_password(context.state, context.connection.accepted_password, works=True)
     wanted = file.wanted
     if wanted.abilities.follows_manager:
-        forget_removed(context)
+        context = stage.context = without_removed(context)
         wanted = context.wanted
     remaining, newest = None, last
     text = file.text
     if stage.change.goal is Goal.MATCH_FILE:
         remaining, newest = await finish_housekeeping(stage, first, last)
         if remaining is None and not unfinished(wanted, last):
-            record_completion(context)
+            record_completion(stage.context)
             text = forget_replaced(file, wanted)
     elif stage.change.command in RESTORES:
         await record_late_silence(context, stage.change.lost)
@@ -78,18 +75,17 @@ async def run_stage(stage: Stage, file: EditedFile) -> ChangeOutcome:
 
 async def run_external_stage(stage: Stage) -> ChangeOutcome:
     """Plan, confirm and apply a change of an external cluster, which has no cluster file."""
-    context = stage.context
-    configure_context(stage)
 
     async def after_agreement(plan: Plan) -> None:
         """Confirm the lock, and write the records that waited for the user's agreement."""
+        context = stage.context
         if context.lock is not None and plan.steps:
             await context.lock.require()
         write_pending_records(context, is_automatic=stage.change.is_automatic)
 
-    async with ending_with_way_back(context, stage.change, stage.dialog):
+    async with ending_with_way_back(stage):
         first, last = await follow_plans(stage, after_agreement)
-    forget_removed(context)
+    context = stage.context = without_removed(stage.context)
     status = await final_status(stage, last)
     if status is not None and any(row.state == "added" for row in status.members):
         from etcdpilot.diagnosing.members.options import shared_options
@@ -103,12 +99,6 @@ async def run_external_stage(stage: Stage) -> ChangeOutcome:
     return ChangeOutcome(context.wanted, first, last, len(context.done), status)
 
 
-def configure_context(stage: Stage) -> None:
-    """Tell the planners which checks are waived, and whether the change is part of a repair."""
-    stage.context.waived = stage.change.waived
-    stage.context.repair_id = stage.change.repair_id
-
-
 async def check_generations(stage: Stage, file: EditedFile) -> StageGenerations:
     """Refuse an outdated state or cluster file, and return the recorder of this stage.
 
@@ -118,21 +108,19 @@ async def check_generations(stage: Stage, file: EditedFile) -> StageGenerations:
     before = FileText(str(file.path), file.before)
     after = FileText(str(file.path), file.text)
     current = await require_current(stage.context, file.users_file)
-    require_newest_basis(stage.context, file)
+    newest = latest(stage.context.state, current)
+    require_newest_basis(file, newest)
     applies_file = stage.change.goal in (Goal.MATCH_FILE, Goal.RECORD_FILE) or file.differs
     applies_file |= stage.change.command in RESTORES
-    recorder = partial(
-        StageGenerations, stage.context, current, is_automatic=stage.change.is_automatic
-    )
+    recorder = partial(StageGenerations, stage, current, newest)
     if not applies_file and reissues_all(stage):
         return recorder((after,), needs_steps=True)
     applied_files = (before, after) if applies_file else ()
     return recorder(applied_files, applies_retention=stage.change.applies_retention)
 
 
-def require_newest_basis(context: ClusterContext, file: EditedFile) -> None:
+def require_newest_basis(file: EditedFile, newest: Generation | None) -> None:
     """Raise StalePlanError if the edits that are left out may have been applied elsewhere."""
-    newest = context.newest_generation
     if file.basis is None or not file.basis.left or newest is None or newest.file is None:
         return
     if newest.file.settings != file.basis.applied.settings:
@@ -191,6 +179,7 @@ async def finish_housekeeping(stage: Stage, first: Plan, last: Plan) -> tuple[Pl
     if not first.start.quorum.voters:
         return None, last  # after a first start the member IDs are known already
     remaining = replace(await operations.plan(context), waiting=last.waiting)
+    context = stage.context = context.for_plan(remaining)
     remaining = await stage.change.limit(context, remaining)
     context.state.keep_assumed()
     if not is_housekeeping(remaining):
@@ -208,7 +197,7 @@ def record_completion(context: LockedContext) -> None:
     forget_replaced_hosts(context)
 
 
-def forget_removed(context: ClusterContext) -> None:
+def without_removed(context: LockedContext) -> LockedContext:
     """Drop the members that have left from the context, so that the status does not list them."""
     removed: set[str] = set()
     for step in context.done:
@@ -217,4 +206,4 @@ def forget_removed(context: ClusterContext) -> None:
         elif isinstance(step, AddLearner):
             removed.discard(step.member)
     members = tuple(each for each in context.wanted.members if each.name not in removed)
-    context.wanted = replace(context.wanted, members=members)
+    return replace(context, wanted=replace(context.wanted, members=members))

@@ -18,7 +18,7 @@ from etcdpilot.observing.keys.kubernetes_keys import serves_kubernetes
 from etcdpilot.state.given_up import close_given_up, note_given_up
 from etcdpilot.state.records import GIVEN_UP
 from etcdpilot.state.restores import begun
-from etcdpilot.workflows.change.interface import Change, Dialog
+from etcdpilot.workflows.change.interface import Dialog, Stage
 from etcdpilot.workflows.change.lost_hosts import left_out
 
 if TYPE_CHECKING:
@@ -37,14 +37,13 @@ async def record_given_up(context: LockedContext, given_up: Sequence[GivenUpCopy
 
 
 @asynccontextmanager
-async def ending_with_way_back(
-    context: LockedContext, change: Change, dialog: Dialog
-) -> AsyncIterator[None]:
+async def ending_with_way_back(stage: Stage) -> AsyncIterator[None]:
     """After the block, show the commands that bring back given-up writes, also if it fails.
 
     The timer and `destroy` are exempt: nobody reads what a timer prints, and `destroy` knows its
     way back only after its last rename.
     """
+    change, dialog = stage.change, stage.dialog
     if change.is_automatic or change.command == "destroy":
         yield
         return
@@ -52,8 +51,9 @@ async def ending_with_way_back(
         yield
     except BaseException:
         with suppress(EtcdpilotError):  # the state may be what has failed
-            show_way_back(context, dialog)
+            show_way_back(stage.context, dialog)
         raise
+    context = stage.context
     if context.state.read(GIVEN_UP):
         await find_unrecorded_places(context)
         show_way_back(context, dialog)

@@ -6,12 +6,14 @@ from __future__ import annotations
 __lazy_modules__ = ["etcdpilot.model.state.installed"]
 
 import asyncio
-from collections.abc import AsyncIterator, Awaitable, Callable
+from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager, suppress
 from copy import replace
 from dataclasses import dataclass, field
 from pathlib import Path
-from typing import TYPE_CHECKING, cast
+from typing import TYPE_CHECKING, Any, Self
+
+from msgspec import Struct
 
 from etcdpilot.etcd.cluster_connection import ClientConfig, ClusterConnection, TlsCredentials
 from etcdpilot.hosts.cluster_hosts import ClusterHosts, hosts_of
@@ -38,9 +40,7 @@ from etcdpilot.workflows.context.state_places import state_of
 
 if TYPE_CHECKING:
     from etcdpilot.applying.host_lock import HeldLock
-    from etcdpilot.backups.save import Saved
-    from etcdpilot.model.etcd.comparison import MatchingKeys
-    from etcdpilot.model.state.generations import Generation
+    from etcdpilot.model.plans.plans import Plan
     from etcdpilot.model.state.observation import Observation
     from etcdpilot.model.steps.steps import Step
     from etcdpilot.state.journal import Journal
@@ -50,28 +50,61 @@ if TYPE_CHECKING:
 RELEASE = "etcd.version"
 
 
-@dataclass(eq=False, repr=False)
+class FromFile(Struct, frozen=True):
+    """A cluster file has described the cluster."""
+
+    written: ClusterSpec  # without what a first start has resolved
+    warnings: tuple[Problem, ...]
+
+
+class FromMembers(Struct, frozen=True):
+    """We have no records of the cluster, so its members have described it."""
+
+    access: ClientConfig
+    identity: Identity | None  # if they were asked
+
+
+class PlanTerms(Struct, frozen=True):
+    """Tells planners and checks for what kind of change they work."""
+
+    waived: frozenset[str] = frozenset()  # safety checks that the user has switched off by name
+    repair_id: str = ""  # the journal has all changes of one `repair` as one run
+    shared_look: Observation | None = None  # in place of a new one, for plans that are only tried
+
+
+@dataclass(frozen=True, eq=False, repr=False)
 class ClusterContext:
-    """One cluster: its cluster file, state directory, hosts and members."""
+    """One open cluster: what it should be, and the ways to its records, hosts and members.
+
+    Nobody leaves a result here. Whoever learns more goes on with a new context, or returns it.
+    """
 
     wanted: ClusterSpec
     state: StateFolder
     hosts: ClusterHosts
     connection: ClusterConnection
+    origin: FromFile | FromMembers
     clock: Clock = field(default_factory=SystemClock)
-    warnings: tuple[Problem, ...] = ()
-    waived: frozenset[str] = frozenset()  # safety checks that the user has switched off by name
-    written: ClusterSpec | None = None  # as in its file, without what a first start has resolved
-    done: list[Step] = field(default_factory=list)  # steps that this run has completed
-    newest_generation: Generation | None = None  # as the last check for outdated copies found it
-    lock: HeldLock | None = None  # while it is held
-    external_identity: Identity | None = None  # as its members report it
-    repair_id: str = ""  # the journal has all changes of one `repair` as one run
-    shared_look: Observation | None = None  # in place of a new one, for plans that are only tried
-    save_snapshot: Callable[[], Awaitable[Saved | None]] | None = None  # while a learner fills
-    matching_keys: MatchingKeys | None = None  # from one plan of a change to the next
-    left_hosts_asked: bool = False  # whether they are back, which is asked once
-    access: ClientConfig | None = None  # the way to a cluster of which we have no records
+    terms: PlanTerms = PlanTerms()
+    done: tuple[Step, ...] = ()  # by earlier plans of this stage
+    lock: HeldLock | None = None
+
+    @property
+    def access(self) -> ClientConfig | None:
+        """Return the way to a cluster of which we have no records."""
+        return self.origin.access if isinstance(self.origin, FromMembers) else None
+
+    @property
+    def warnings(self) -> tuple[Problem, ...]:
+        return self.origin.warnings if isinstance(self.origin, FromFile) else ()
+
+    @property
+    def waived(self) -> frozenset[str]:
+        return self.terms.waived
+
+    @property
+    def repair_id(self) -> str:
+        return self.terms.repair_id
 
     @property
     def installed(self) -> tuple[InstalledMember, ...]:
@@ -79,25 +112,43 @@ class ClusterContext:
         return self.access.installed if self.access else ()
 
     @property
+    def known_identity(self) -> Identity | None:
+        """Return the identity that the members have reported, or else the recorded one."""
+        reported = self.origin.identity if isinstance(self.origin, FromMembers) else None
+        return reported or self.state.identity()
+
+    @property
     def identity(self) -> Identity:
-        """From the state directory, or new for a cluster that does not exist yet."""
-        return (
-            self.external_identity
-            or self.state.identity()
-            or new_identity(self.wanted, self.wanted.token)
-        )
+        """Return the known identity, or a new one for a cluster that does not exist yet."""
+        return self.known_identity or new_identity(self.wanted, self.wanted.token)
+
+    def waiving(self, *checks: str) -> Self:
+        return replace(self, terms=replace(self.terms, waived=self.waived.union(checks)))
+
+    def aimed_at(self, wanted: ClusterSpec) -> Self:
+        """Return the context for other or further members, and let the hosts know of them.
+
+        A plan that is made from a look at it takes them along, so its steps reach them too.
+        """
+        self.hosts.wanted = wanted
+        return replace(self, wanted=wanted)
+
+    def for_plan(self, plan: Plan) -> Self:
+        """Return the context with the members at which the planner has looked."""
+        return replace(self, wanted=plan.looked_at) if plan.looked_at else self
 
 
+@dataclass(frozen=True, eq=False, repr=False)
 class LockedContext(ClusterContext):
     """A cluster whose records may be written. Planners get a `ClusterContext`, so they cannot."""
 
     state: LockedState
 
 
-def with_lock(context: ClusterContext, held: LockedState) -> LockedContext:
-    """The same object: its connection may be replaced, and is closed by whoever has opened it."""
-    context.state = held
-    return cast("LockedContext", context)
+def with_lock(context: ClusterContext, state: LockedState, lock: HeldLock | None) -> LockedContext:
+    """Return the same cluster with its locked state, and with the `lock` on its hosts, if any."""
+    fields: dict[str, Any] = {**vars(context), "state": state, "lock": lock}
+    return LockedContext(**fields)
 
 
 @asynccontextmanager
@@ -126,9 +177,8 @@ async def open_again(
     them their lock."""
     await before.connection.close()
     async with open_through(before.hosts, wanted, before.state, warnings) as context:
-        context.lock = before.lock
         context.connection.before_change = before.lock.confirm if before.lock else None
-        yield with_lock(context, before.state)
+        yield with_lock(context, before.state, before.lock)
 
 
 @asynccontextmanager
@@ -174,15 +224,14 @@ async def open_through(
     await hosts.routes.open(may_run=may_run(wanted, state))
     borrowed = await borrowed_credentials(wanted, state, hosts)
     connection = open_connection(wanted, state, hosts.routes, borrowed)
-    context = ClusterContext(wanted, state, hosts, connection, warnings=warnings, written=written)
     try:
-        yield context
+        yield ClusterContext(wanted, state, hosts, connection, FromFile(written, warnings))
     except EtcdpilotError as error:
         error.advice = Remedy(wanted.manager.corrected(error.advice))
         error.failed_logins = hosts.failed_logins
         raise
     finally:
-        await context.connection.close()
+        await connection.close()
 
 
 async def borrowed_credentials(
@@ -262,8 +311,7 @@ async def open_without_records(
             StateFolder(root or root_without_file(identity.cluster_id if identity else "")),
             hosts_of(wanted),
             connection,
-            external_identity=identity,
-            access=config,
+            FromMembers(config, identity),
         )
         try:
             yield context

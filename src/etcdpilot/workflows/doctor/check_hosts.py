@@ -20,7 +20,7 @@ from etcdpilot.observing.names import host_of
 from etcdpilot.observing.new_hosts import read_conditions
 from etcdpilot.observing.probes import open_ports
 from etcdpilot.planning.checks.systems import unfit_system_refusals
-from etcdpilot.workflows.change.bootstrap import settle_bootstrap
+from etcdpilot.workflows.change.bootstrap import with_settled_bootstrap
 from etcdpilot.workflows.change.operations import plan_from_inputs
 from etcdpilot.workflows.change.other_identity import require_known_identity
 from etcdpilot.workflows.change.planning_input import look_at_whole_cluster
@@ -44,7 +44,7 @@ async def check_hosts(context: ClusterContext, load: Load) -> HostReport:
 
     Hosts that cannot be reached are among the findings.
     """
-    await settle_bootstrap(context)
+    context = await with_settled_bootstrap(context)
     wanted, inputs = context.wanted, await look_at_whole_cluster(context)
     await require_known_identity(context)  # or all hosts would seem to be another cluster's
     # The plan refuses only hosts that it would change.

@@ -54,15 +54,15 @@ async def plan_corrections(context: ClusterContext, edits: Sequence[MemberEdit])
         elif isinstance(step, RenewInPlace):
             finished.update(set(step.members) - set(step.to_restart))
     waiting = [x for x in members if x.correction.edits and x.correction.name not in finished]
+    wanted = context.wanted
     for member in waiting:
         installed = next(filter(member.correction.target.is_for, context.installed))
         if not start_refusal(member):  # otherwise no person should start it either
             await ForeignMember(installed).require_start_alone(member.correction.edits)
         if member.correction.rejoins:
-            context.wanted = with_newcomer(context.wanted, member.correction.name, member.peer_urls)
-    if context.wanted != inputs.wanted:
-        context.hosts.wanted = context.wanted
-        inputs = await look(context)
+            wanted = with_newcomer(wanted, member.correction.name, member.peer_urls)
+    if wanted != inputs.wanted:
+        inputs = await look(context.aimed_at(wanted))
     return correction_plan(inputs, waiting, running)
 
 

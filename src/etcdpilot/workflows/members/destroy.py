@@ -108,7 +108,7 @@ class Destruction:
         left = left_machines(context.wanted, context.state)
         self.left |= {member.name: member.host for member in left}
         former = (*context.wanted.former, *left)
-        context.wanted = context.hosts.wanted = replace(context.wanted, former=former)
+        context = context.aimed_at(replace(context.wanted, former=former))
         require_known(context.wanted, tuple(self.gone))
         # A machine that missed a restore still has the identity from before it.
         identities = self.former or context.state.read(FORMER)

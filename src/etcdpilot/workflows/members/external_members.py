@@ -57,7 +57,7 @@ async def join(context: ClusterContext, name: str, host: str | None) -> Plan:
             f"The member at {urls[0]} was started with the name {there.name}.",
             remedy=Remedy("To go on with it:", Command("member add {}", there.name)),
         )
-    context.wanted = context.hosts.wanted = planning.with_newcomer(context.wanted, name, urls)
+    context = context.aimed_at(planning.with_newcomer(context.wanted, name, urls))
     return await joinable(planning.join_plan(await look(context), name, urls), context)
 
 
@@ -116,7 +116,7 @@ async def substitute(context: ClusterContext, name: str, host: str | None) -> Pl
         )
     urls = peer_urls(old, host) if host else old.advertise_peer_urls
     both = tuple(dict.fromkeys((*old.advertise_peer_urls, *urls)))
-    context.wanted = context.hosts.wanted = planning.with_urls(context.wanted, old.name, both)
+    context = context.aimed_at(planning.with_urls(context.wanted, old.name, both))
     plan = planning.replace_plan(await look(context), old.name, urls)
     return await joinable(with_comparison(plan, manager_of(context.installed), name), context)
 

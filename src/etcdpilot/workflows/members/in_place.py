@@ -20,12 +20,11 @@ from etcdpilot.state.lock import locked
 from etcdpilot.state.records import Identity
 from etcdpilot.state.runs import recorded
 from etcdpilot.workflows.change.cluster_lock import hosts_locked
-from etcdpilot.workflows.change.interface import Change, Dialog, Goal
+from etcdpilot.workflows.change.interface import Change, Dialog, Goal, Stage
 from etcdpilot.workflows.change.machine_locks import machines_locked
-from etcdpilot.workflows.change.plan_loop import Stage
 from etcdpilot.workflows.change.stages import run_external_stage
 from etcdpilot.workflows.context.cluster import Cluster
-from etcdpilot.workflows.context.cluster_context import ClusterContext, with_lock
+from etcdpilot.workflows.context.cluster_context import ClusterContext, FromMembers, with_lock
 from etcdpilot.workflows.context.external import open_endpoints
 from etcdpilot.workflows.members.correction_plans import label_of, plan_corrections
 
@@ -61,8 +60,7 @@ async def correct_in_place(
         if can_lock and (not is_alone or any(isinstance(x, Rejoin) for x in edits)):
             context = await held.enter_async_context(hosts_locked(opened, state))
         else:
-            opened.lock = on_hosts
-            context = with_lock(opened, state)
+            context = with_lock(opened, state, on_hosts)
         await run_external_stage(Stage(context, change, dialog, record))
 
 
@@ -115,6 +113,5 @@ async def open_installed(
             StateFolder(state_home() / "hosts" / first_host),
             hosts_of(wanted),
             connection,
-            external_identity=Identity(wanted.name, "", "", (), formed=False),
-            access=config,
+            FromMembers(config, Identity(wanted.name, "", "", (), formed=False)),
         )

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
-from functools import partial
 from typing import TYPE_CHECKING
 
 from etcdpilot.model.errors import ClusterFailed, EtcdpilotError
@@ -45,11 +44,7 @@ class RepairDialog:
         """
         await self.user.ask(context, plan)
         steps = [each.step for each in plan.steps]
-        if not self.saves or any(isinstance(step, SaveSnapshot) for step in steps):
-            return
-        if voters_to_compare(steps):
-            context.save_snapshot = partial(self.save_snapshot, context)
-        else:
+        if not (voters_to_compare(steps) or any(isinstance(step, SaveSnapshot) for step in steps)):
             await self.save_snapshot(context)
 
     async def save_snapshot(self, context: ClusterContext) -> Saved | None:
@@ -59,7 +54,7 @@ class RepairDialog:
         """
         from etcdpilot.workflows.backup.backups import save
 
-        if self.report.backup is not None:
+        if not self.saves or self.report.backup is not None:
             return None
         file = context.state.root / f"before-repair-{context.clock.now():%Y%m%dT%H%M%SZ}.db"
         try:

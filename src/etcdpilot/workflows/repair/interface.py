@@ -314,7 +314,7 @@ class RepairRun:
         if self.dry_run:
             dialog.show_plan(await preview(cluster, change))
         else:
-            await execute(cluster, change, dialog)
+            await execute(cluster, replace(change, save_snapshot=dialog.save_snapshot), dialog)
         return dialog
 
     def as_repair(self, change: Change, repair: Repair) -> Change:

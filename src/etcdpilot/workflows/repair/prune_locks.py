@@ -8,6 +8,7 @@ from __future__ import annotations
 
 from collections.abc import AsyncIterator, Awaitable, Callable, Collection, Sequence
 from contextlib import AsyncExitStack, asynccontextmanager
+from copy import replace
 from pathlib import Path
 from typing import TYPE_CHECKING
 
@@ -25,17 +26,15 @@ if TYPE_CHECKING:
     from etcdpilot.workflows.context.over_pods import FoundPods
 
 COMMAND = "backup prune"
-Confirm = Callable[[], Awaitable[None]]
+# The pruner with the locked cluster, and a function that confirms that the locks are still held.
+LockedPruner = tuple[CopyPruner, Callable[[], Awaitable[None]]]
 
 
 @asynccontextmanager
 async def own_cluster_locked(
-    context: ClusterContext, silent: Collection[str]
-) -> AsyncIterator[Confirm]:
-    """Lock the state and the hosts of a cluster file, except the `silent`, for `backup prune`.
-
-    It provides a function that confirms that the locks are still held.
-    """
+    pruner: CopyPruner, context: ClusterContext, silent: Collection[str]
+) -> AsyncIterator[LockedPruner]:
+    """Lock the state and the hosts of a cluster file, except the `silent`, for `backup prune`."""
     machines = (*context.wanted.members, *context.wanted.former)
     without = [
         machine.name
@@ -43,9 +42,9 @@ async def own_cluster_locked(
         if machine.name in silent or f"{plain_name(machine.name)}@{machine.host}" in silent
     ]
     with locked(context.state, COMMAND, context.clock.now()) as state:
-        async with hosts_locked(context, state, without=frozenset(without)):
-            assert context.lock is not None
-            yield context.lock.confirm
+        async with hosts_locked(context, state, without=frozenset(without)) as held:
+            assert held.lock is not None
+            yield replace(pruner, context=held), held.lock.confirm
 
 
 @asynccontextmanager
@@ -55,8 +54,8 @@ async def foreign_members_locked(
     home: Path | None,
     namespace: str,
     pods: FoundPods | None = None,
-) -> AsyncIterator[Confirm]:
-    """Take the locks of a repair without a cluster file, and provide a function that confirms them.
+) -> AsyncIterator[LockedPruner]:
+    """Take the locks of a repair without a cluster file.
 
     A rebuild locks this machine, and the hosts or the chart's Lease. A rejoin has its lock in etcd,
     which is skipped if etcd refuses or fails, but not if it is held.
@@ -74,7 +73,7 @@ async def foreign_members_locked(
         if context is not None:
             state = held.enter_context(locked(context.state, COMMAND, context.clock.now()))
             try:
-                await held.enter_async_context(hosts_locked(context, state))
+                context = await held.enter_async_context(hosts_locked(context, state))
             except Busy:
                 raise
             except ClusterFailed, Refused:  # no login, or several clusters answer
@@ -88,4 +87,4 @@ async def foreign_members_locked(
             if context is not None and isinstance(context.lock, KeyLock):
                 await context.lock.confirm()
 
-        yield confirm
+        yield replace(pruner, context=context), confirm

@@ -553,7 +553,9 @@ class ForeignMembers:
         elif run.dry_run:
             run.dialog(saves=saves).show_plan(await self.preview(change, edits, is_trial=False))
         else:
-            await correct_in_place(self.cluster.config, edits, run.dialog(saves=saves), change)
+            dialog = run.dialog(saves=saves)
+            change = replace(change, save_snapshot=dialog.save_snapshot)
+            await correct_in_place(self.cluster.config, edits, dialog, change)
 
     def without_removed(self) -> ClientConfig:
         """Return the client's configuration without the endpoints of removed members.

@@ -137,9 +137,8 @@ class VolumeMembers(ForeignMembers, ABC):
         through = tuple(copy.name for copy in self.quorum_of(context, without=name))
         joiner = replace(self.joiner_of(name), through=through)
         wanted = with_newcomer(context.wanted, joiner.name, joiner.peer_urls)
-        context.wanted = context.hosts.wanted = wanted
         is_given_up = bool(repair.consent.keeps) and name not in repair.consent.keeps
-        inputs, joins = await look(context), cure is Cure.REJOIN
+        inputs, joins = await look(context.aimed_at(wanted)), cure is Cure.REJOIN
         return volume_plan(inputs, joiner, context.done, joins=joins, is_given_up=is_given_up)
 
     async def rejoin(self, repair: Repair, run: RepairRun) -> None:

@@ -47,9 +47,14 @@ from etcdpilot.workflows.change.operations import plan_from_inputs, with_trusted
 from etcdpilot.workflows.change.plan_loop import plan_if_allowed, require_no_refusals
 from etcdpilot.workflows.change.planning_input import look_at_whole_cluster
 from etcdpilot.workflows.change.repair_goal import OnlyCure, RepairGoal
-from etcdpilot.workflows.change.returned_members import include_returned_hosts
+from etcdpilot.workflows.change.returned_members import with_returned_hosts
 from etcdpilot.workflows.context.cluster import Cluster
-from etcdpilot.workflows.context.cluster_context import ClusterContext, open_cluster, open_through
+from etcdpilot.workflows.context.cluster_context import (
+    ClusterContext,
+    PlanTerms,
+    open_cluster,
+    open_through,
+)
 from etcdpilot.workflows.context.cluster_file import interpret
 from etcdpilot.workflows.repair.interface import RepairRun
 from etcdpilot.workflows.repair.moves import change_of, open_request
@@ -204,8 +209,8 @@ class OwnMembers:
         It writes nothing, and takes no lock.
         """
         state = self.context.state.draft()
-        context = replace(self.context, state=state, shared_look=self.inputs.observed)
-        context.left_hosts_asked = True
+        terms = PlanTerms(shared_look=self.inputs.observed)
+        context = replace(self.context, wanted=self.inputs.wanted, state=state, terms=terms)
         async with AsyncExitStack() as stack:
             stack.callback(setattr, context.hosts, "wanted", context.hosts.wanted)
             file = await read_and_edit(self.goal.cluster.file, state, change)
@@ -215,7 +220,6 @@ class OwnMembers:
             elif change.edit is not None:
                 edited = open_through(context.hosts, file.wanted, state, ())
                 context = await stack.enter_async_context(edited)
-            context.waived = change.waived
             plan = await plan_if_allowed(context, change, is_trial=True)
             require_signers(plan, context.wanted, state)
         return plan
@@ -379,10 +383,10 @@ async def plan_move(chosen: ChosenMove, context: ClusterContext) -> Plan:
     telling hosts and consumers of new members. If that would touch running members, the member
     list or users, only write the IDs of joined members to their hosts.
     """
-    await include_returned_hosts(context)
+    context = await with_returned_hosts(context)
     inputs = with_trusted_cas(context, await look_at_whole_cluster(context))
     plan = chosen.plan(inputs, context.done)
-    if plan.steps or plan.refusals or context.shared_look:
+    if plan.steps or plan.refusals or context.terms.shared_look:
         refusals = (*plan.refusals, *source_refusals(context.wanted, plan))
         return replace(plan, refusals=refusals, continues=True)
     cure, names = chosen.repair.move

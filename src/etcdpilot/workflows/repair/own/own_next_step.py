@@ -92,7 +92,7 @@ async def own_platform(
             if goal.basis == earlier.basis:
                 break
             context = await stack.enter_async_context(goal.cluster.open())
-            context.waived |= {REVERT}  # the first diagnosis has checked the user's file
+            context = context.waiving(REVERT)  # the first diagnosis has checked the user's file
             if run is not None:
                 await context.hosts.watch_lost({*run.lost, *recorded_lost(context)})
             diagnosis = await diagnose(
