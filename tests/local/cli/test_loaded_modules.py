@@ -48,7 +48,7 @@ def test_a_repair_that_starts_members_loads_no_other_platform_and_no_restore(fol
     loaded = modules_of("repair --yes", folder)
     folder.run("kv", "put", "key", "value")
     unused = {
-        "etcdpilot.workflows.repair.foreign.foreign_next_step",
+        "etcdpilot.workflows.repair.foreign.foreign_members",
         "etcdpilot.workflows.backup.restore",
         "etcdpilot.workflows.backup.recovery",
     }

@@ -402,7 +402,7 @@ def test_scheduled_backups_of_an_external_cluster_replace_old_ones(
         assert arguments[1:3] == ("theirs", RetentionPolicy(daily=7))
         return Pruned((), (SimpleNamespace(name="the-old-one"),))
 
-    monkeypatch.setattr("etcdpilot.cli.backup.save.opened", lambda *_: nullcontext())
+    monkeypatch.setattr("etcdpilot.cli.backup.save.opened", lambda *_, **__: nullcontext())
     monkeypatch.setattr("etcdpilot.workflows.backup.backups.take_backup", take_backup)
     monkeypatch.setattr("etcdpilot.console.results.backups.saved_text", str)
     monkeypatch.setattr("etcdpilot.workflows.backup.prune.prune", prune)

@@ -16,7 +16,6 @@ from etcdpilot.model.reports.starts import DataReport
 from etcdpilot.observing.pods.pod_groups import PodGroup
 from etcdpilot.workflows.context.cluster import Cluster
 from etcdpilot.workflows.repair.foreign.chart_pods import ChartMembers
-from etcdpilot.workflows.repair.foreign.foreign_next_step import foreign_next_step
 from etcdpilot.workflows.repair.foreign.pods import PodVolume
 from etcdpilot.workflows.repair.interface import Attempts, RepairRun
 from tests.unit.pod_evidence import (
@@ -30,7 +29,7 @@ from tests.unit.pod_evidence import (
     waiting,
 )
 from tests.unit.workflows.repair.broken_clusters import diagnosed
-from tests.unit.workflows.repair.runs import wait_for_unstarted
+from tests.unit.workflows.repair.runs import foreign_next_step, wait_for_unstarted
 
 CLUSTER = Cluster.at(ClientConfig(()))
 

@@ -18,12 +18,12 @@ from etcdpilot.model.reports.starts import DataReport
 from etcdpilot.observing.pods.pod_groups import PodGroup
 from etcdpilot.workflows.context.cluster import Cluster
 from etcdpilot.workflows.repair.foreign import chart_pods
-from etcdpilot.workflows.repair.foreign.foreign_next_step import foreign_next_step
 from etcdpilot.workflows.repair.interface import RepairRun
 from etcdpilot.workflows.repair.loop import RepairLoop
 from tests.unit.data_copies import changed, copies_of, data_copy
 from tests.unit.pod_evidence import CRASHED, failing, in_pods, pod, reported
 from tests.unit.workflows.repair.broken_clusters import diagnosed
+from tests.unit.workflows.repair.runs import foreign_next_step
 
 REJOIN = Move(Cure.REJOIN, ("m2",))
 EVIDENCE = failing(CRASHED)

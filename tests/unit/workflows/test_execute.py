@@ -9,6 +9,7 @@ from collections.abc import AsyncIterator
 from copy import replace
 from pathlib import Path
 from types import SimpleNamespace
+from unittest.mock import AsyncMock
 
 import click
 import pytest
@@ -29,7 +30,7 @@ from etcdpilot.model.errors import (
 )
 from etcdpilot.model.knowledge import Unknown
 from etcdpilot.model.plans.plans import Plan, PlanningInput, Refusal
-from etcdpilot.model.plans.runs import Event, Planned
+from etcdpilot.model.plans.runs import Done, Event, Planned
 from etcdpilot.model.reports.status import Status
 from etcdpilot.model.state.membership import Membership
 from etcdpilot.model.state.observation import EtcdObservation, Marker, Observation
@@ -75,17 +76,12 @@ async def edited(current: CurrentFile) -> str:
     return current.text + "# edited\n"
 
 
-class LostLock:
-    async def require(self) -> None:
-        raise LockLost("This command has lost its lock.")
-
-
 def cluster_of(file: Path, root: Path) -> Cluster:
     return Cluster(file, cluster_file.read_file(file)[0], root)
 
 
 def lose_lock(site: ClusterContext) -> None:
-    site.lock = LostLock()  # type: ignore[assignment]
+    site.lock.require = AsyncMock(side_effect=LockLost("This command has lost its lock."))
 
 
 async def no_release(site: ClusterContext, agreed: Plan) -> None:
@@ -134,9 +130,7 @@ async def test_a_change_is_complete_if_the_plan_that_was_carried_out_is(
     async def applied(site: ClusterContext, agreed: Plan, *_, **__) -> AsyncIterator[Event]:
         if agreed.start == before:
             raise StalePlanError("The cluster changed.")
-        site.done.append(STEP)
-        return
-        yield
+        yield Done(1, STEP, 0.0)
 
     async def plan(site: ClusterContext) -> Plan:
         return plans.pop(0) if plans else plan_of(after)
@@ -236,9 +230,7 @@ def test_a_new_local_member_gets_no_port_of_one_that_is_down(file: Path, monkeyp
 @pytest.fixture
 def steps_succeed(monkeypatch: pytest.MonkeyPatch) -> None:
     async def applied(site, agreed, *_, **__):
-        site.done.append(STEP)
-        return
-        yield
+        yield Done(1, STEP, 0.0)
 
     async def status(site):
         return status_with(WELL)

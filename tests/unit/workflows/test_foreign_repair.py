@@ -19,7 +19,6 @@ from etcdpilot.pki.certificate_parser import chain
 from etcdpilot.workflows.context.cluster import Cluster
 from etcdpilot.workflows.repair.foreign.foreign_certificates import renewal_of, unusable_leaves
 from etcdpilot.workflows.repair.foreign.foreign_members import ForeignMembers
-from etcdpilot.workflows.repair.foreign.foreign_next_step import foreign_next_step
 from etcdpilot.workflows.repair.interface import Attempts
 from etcdpilot.workflows.repair.loop import RepairLoop
 from lab.generators.broken.certificates import CA, FORMER_CA, ca_pem, key_pem, leaf_pem
@@ -28,6 +27,7 @@ from tests.unit.data_copies import data_copy
 from tests.unit.diagnosing.installed_files import install
 from tests.unit.diagnosing.sound_members import member, start_of
 from tests.unit.start_evidence import BAD_WAL, EMPTY, LINES, all_down, one_down
+from tests.unit.workflows.repair.runs import foreign_next_step
 
 FULL = Known((Alarm(1, AlarmType.NOSPACE),))
 WIPED = EMPTY | {"logged": 0}

@@ -6,7 +6,16 @@ from unittest.mock import Mock
 import pytest
 
 from etcdpilot.model.next_step import ACCEPT_GUESS, ACCEPT_LOSS, REBUILD, Question, Repair
-from etcdpilot.model.repair_picture import Cure, Data, HostState, MemberPicture, Seat, ServiceState
+from etcdpilot.model.repair_picture import (
+    Cure,
+    Data,
+    HostState,
+    MemberPicture,
+    Move,
+    Picture,
+    Seat,
+    ServiceState,
+)
 from etcdpilot.planning.repair.faults import INTERRUPTED
 from etcdpilot.workflows.repair.own.own_moves import OwnMoves
 from tests.unit.clusters import cluster, member
@@ -17,9 +26,8 @@ LEARNER = MemberPicture("etcd-3", HostState.UP, ServiceState.WORKS, Data.SOUND, 
 
 def way_to_remove(**known):
     seen = inputs(states="vvvl", answers=[status(0)], **known)
-    (way,) = OwnMoves(Mock(), seen, (), (), {}).membership_changes(
-        INTERRUPTED, Cure.REMOVE, LEARNER
-    )
+    move, picture = Move(Cure.REMOVE, (LEARNER.name,)), Picture((LEARNER,), has_quorum=True)
+    (way,) = OwnMoves(Mock(), seen, (), (), {}).rejoins(INTERRUPTED, move, picture)
     return way
 
 

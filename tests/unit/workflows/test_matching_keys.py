@@ -22,10 +22,9 @@ class LargeCluster:
         self.keys = {1: SAME, 2: SAME}
         self.quick_results, self.changes = {}, {}
         self.context = SimpleNamespace(
-            connection=None,
+            connection=SimpleNamespace(matching_keys=None),
             wanted=SimpleNamespace(roster=None),
             clock=SimpleNamespace(now=lambda: self.now),
-            matching_keys=None,
         )
 
     async def look(self, _connection, _roster, *, effort):

@@ -316,7 +316,7 @@ def test_a_recovery_looks_at_the_survivors_unless_the_old_cluster_was_stopped(
     monkeypatch.setattr(restore_plans, "observe_before_restore", AsyncMock())
     monkeypatch.setattr(restore_plans, "plan", AsyncMock(return_value=cleared))
     monkeypatch.setattr(recovery, "narrow_clearance", Mock())
-    context: Any = SimpleNamespace(state=state)
+    context: Any = Mock(state=state, connection=Mock(former_ids=()))
     asyncio.run(recovery.plan(context))
     assert collected.called is not stopped
 

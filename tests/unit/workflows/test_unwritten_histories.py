@@ -12,7 +12,7 @@ from etcdpilot.model.errors import Refused
 from etcdpilot.model.next_step import ACCEPT_LOSS, REBUILD, Question, Repair, Topic
 from etcdpilot.model.repair_picture import Cure, Move
 from etcdpilot.planning.repair.faults import INTERRUPTED
-from etcdpilot.workflows.repair.foreign.foreign_next_step import keeping_only_writes
+from etcdpilot.workflows.repair.foreign.volume_members import keeping_only_writes
 from etcdpilot.workflows.repair.interface import RepairRun
 from etcdpilot.workflows.repair.rebuild.site import CONTAINERS, RebuildSite
 from tests.unit.data_copies import data_copy

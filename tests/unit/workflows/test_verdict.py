@@ -7,6 +7,7 @@ from copy import replace
 import pytest
 
 from etcdpilot.model.errors import ClusterFailed, LeftUnhealthy
+from etcdpilot.model.plans.runs import Done
 from etcdpilot.model.state.membership import MemberState
 from etcdpilot.model.steps.member_steps import AddLearner
 from etcdpilot.planning.commands.verdict import verdict
@@ -60,9 +61,7 @@ async def test_a_change_fails_if_a_member_stays_down_after_its_last_step(
     looks = [ONE_DOWN]
 
     async def applied(site, agreed, *_, **__):
-        site.done.append(STEP)
-        return
-        yield
+        yield Done(1, STEP, 0.0)
 
     async def nothing_left(site):
         return plan_of(WELL)

@@ -33,7 +33,7 @@ if TYPE_CHECKING:
     from etcdpilot.model.spec.cluster import ClusterSpec
     from etcdpilot.model.spec.files import FileToWrite
     from etcdpilot.model.state.generations import Generation
-    from etcdpilot.model.state.lost_hosts import LostHost
+    from etcdpilot.model.state.recorded_state import LostHost
     from etcdpilot.model.state.restore_record import GivenUpCopy
     from etcdpilot.state.runs import RunRecord
 

@@ -58,11 +58,12 @@ async def with_next_step(
 
 async def with_foreign_step(cluster: Cluster, diagnosis: Diagnosis) -> Diagnosis:
     """Ask the platform of members that somebody else has installed for the next step."""
-    from etcdpilot.workflows.repair.foreign.foreign_next_step import foreign_next_step
     from etcdpilot.workflows.repair.interface import Attempts
+    from etcdpilot.workflows.repair.platform_choice import foreign_platform
 
     try:
-        _, step = await foreign_next_step(cluster, diagnosis, Attempts())
+        platform = await foreign_platform(cluster, diagnosis, Attempts(), None)
+        step = await platform.next_step(None)
     except HostFailed as error:  # the findings hold without this look
         again = Remedy("No repair could be chosen. Run this again:", Command("doctor"))
         step = ManualTask(diagnosis.findings[0], again)
@@ -103,7 +104,7 @@ async def advised_step(
     from etcdpilot.observing.members.silent_members import without_waiting_again
     from etcdpilot.planning.commands.apply import voters_given_up
     from etcdpilot.workflows.repair.next_step import task_for
-    from etcdpilot.workflows.repair.own.own_next_step import own_next_step, own_platform
+    from etcdpilot.workflows.repair.own.own_picture import own_platform
 
     if not diagnosis.is_bad:
         return None
@@ -112,7 +113,7 @@ async def advised_step(
         return ManualTask(cause, Remedy("Correct the cluster file. Then run:", REPAIR))
     if diagnosis.inputs is not None:
         async with own_platform(cluster, context, diagnosis) as platform:
-            if step := await own_next_step(platform):
+            if step := await platform.next_step(None):
                 with without_waiting_again(diagnosis.evidence.members):
                     return in_words_of_cause(await platform.as_advice(step))
     desired, ailment = diagnosis.evidence.desired, cause.facts.ailment

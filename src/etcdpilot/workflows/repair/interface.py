@@ -46,6 +46,63 @@ AS_TYPED = {
 }
 
 
+class PlatformMoves:
+    """Yields the repairs, questions or tasks that could make a move, the gentlest first.
+
+    `moves.steps_for` has the table that selects a method. By default, a platform has no way.
+    """
+
+    def corrections(self, names: tuple[str, ...]) -> Iterable[NextStep]:
+        """Correct the files or the peer URLs of these members."""
+        return ()
+
+    def starts(self, cause: Finding, names: tuple[str, ...]) -> Iterable[NextStep]:
+        """Start these members, or restart them if they hang."""
+        return ()
+
+    def endings(self, cause: Finding, names: tuple[str, ...]) -> Iterable[NextStep]:
+        """Stop the members that are back with the data from before a rebuild, and rename it."""
+        return ()
+
+    def rejoins(self, cause: Finding, move: Move, picture: Picture) -> Iterable[NextStep]:
+        """Let the move's member rejoin, or for the cure REMOVE only remove it."""
+        return ()
+
+    def promotions(self, cause: Finding, move: Move, picture: Picture) -> Iterable[NextStep]:
+        """Make the move's learner a voter."""
+        return ()
+
+    def host_replacements(self, cause: Finding, name: str, picture: Picture) -> Iterable[NextStep]:
+        """Install this member on another host."""
+        return ()
+
+    def renewals(self, cause: Finding, *, is_after_start: bool = False) -> Iterable[NextStep]:
+        """Give the members valid certificates."""
+        return ()
+
+    def larger_quotas(self, cause: Finding) -> Iterable[NextStep]:
+        """Give a full database more room."""
+        return ()
+
+    def completions(self) -> Iterable[NextStep]:
+        """Finish an interrupted repair, although all members work."""
+        return ()
+
+    def rebuilds(
+        self, cause: Finding, lost: tuple[str, ...], picture: Picture
+    ) -> Iterable[NextStep]:
+        """Replace the data of all members but the `lost`."""
+        return ()
+
+    def rebuild_completions(self, cause: Finding, lost: tuple[str, ...]) -> Iterable[NextStep]:
+        """Finish an interrupted rebuild or restore."""
+        return ()
+
+    def tasks(self, cause: Finding, idle: tuple[str, ...], picture: Picture) -> Iterable[NextStep]:
+        """Say what a person must do, because no repair is left."""
+        return ()
+
+
 class RepairPlatform(Protocol):
     """Holds one observation of a cluster, and knows how to make a move on its kind of members.
 
@@ -64,14 +121,16 @@ class RepairPlatform(Protocol):
     def picture(self) -> Picture:
         """Return the state of the cluster, as the classifier sums it up for the rule table."""
 
-    def candidates_for(self, move: Move, picture: Picture) -> Iterable[NextStep]:
-        """Yield the ways to make this move that depend on how members run, the gentlest first.
+    @property
+    def moves(self) -> PlatformMoves:
+        """Return its ways to make the moves of the rule table."""
 
-        `workflows/repair/moves.py` adds those that need only etcd's API.
+    async def next_step(self, run: RepairRun | None) -> NextStep | None:
+        """Return the next repair, question or task, or None if the cluster needs nothing.
+
+        That is the step of the rule table, unless a person must act first. Without a `run`, it is
+        for advice.
         """
-
-    def renewals(self, cause: Finding) -> Iterable[NextStep]:
-        """Yield the ways to give the members valid certificates, the gentlest first."""
 
     def places_new_hosts(self, move: Move) -> bool:
         """Tell whether the members that this move gives up can then get the hosts of --new-host."""

@@ -65,25 +65,27 @@ def unless_alive(question: Question, probes: LostMemberProbes, remedy: Remedy) -
     return Question(question.cause, question.topic, f"{refusal.what} {refusal.why}", (task,))
 
 
-async def probed(step: NextStep, probes: LostMemberProbes, context: ClusterContext) -> NextStep:
-    """Apply the probes of silent members to a question about lost hosts.
-
-    Other steps stay as they are.
-    """
+async def probed(step: NextStep, silent: Collection[str], context: ClusterContext) -> NextStep:
+    """Probe the silent members before a question about lost hosts. Other steps stay as they are."""
     if not isinstance(step, Question) or step.topic is not Topic.LOST_HOST:
         return step
+    probes = await probe_lost_members(context, silent)
     remedy = await ways_forward(context) if probes.alive else Remedy()
     return unless_alive(step, probes, remedy)
 
 
 async def probed_external(
-    question: Question, silent: Iterable[MemberView], evidence: ClusterEvidence
+    question: Question, silent: Iterable[MemberView], evidence: ClusterEvidence, if_up: Remedy
 ) -> Question:
     """Probe the silent members from the hosts that answer, and return the question about them.
 
     If one is alive, the question no longer offers to give them up. The probes of the diagnosis are
-    reused if they were for the same members and URLs.
+    reused if they were for the same members and URLs. `if_up` is added to the answer "no".
     """
+    wait, *others = question.answers
+    question = replace(
+        question, answers=(replace(wait, remedy=Remedy(wait.remedy, if_up)), *others)
+    )
     urls = {member.name: member.peer_urls for member in silent}
     shells = {member.machine.name: member.machine.run for member in evidence.installed}
     probed_urls = " ".join(f"{name}={','.join(own)}" for name, own in urls.items())

@@ -1,7 +1,7 @@
 """Turns a move of the rule table into repairs, questions and tasks, and a repair into its change.
 
-What needs only etcd's API is the same for every cluster, and stands here. What stops, starts or
-edits a member is left to its `RepairPlatform`.
+There is one table of moves for all clusters. What needs only etcd's API stands here. What stops,
+starts or edits a member is left to the `PlatformMoves`.
 """
 
 from collections.abc import Iterator
@@ -50,26 +50,48 @@ MENDING = {
 }
 
 
-def steps_for(move: Move, picture: Picture, platform: RepairPlatform) -> Iterator[NextStep]:
+def steps_for(  # noqa: C901 - one case for each
+    move: Move, picture: Picture, platform: RepairPlatform
+) -> Iterator[NextStep]:
     """Yield the repairs, questions or tasks that could make this move, the gentlest first.
 
     `picture` includes the answers that are assumed, such as a lost host.
     """
-    cluster, diagnosis = platform.cluster, platform.diagnosis
-    cause = cause_of(diagnosis, move)
-    if move.cure is Cure.REPLACE_HOST and not can_install(move.members[0], cluster):
-        yield Repair.asking(cause, RepairRequest(Deed.REMOVE_MEMBER, move.members[0]))
-        return
-    yield from platform.candidates_for(move, picture)
+    diagnosis, ways = platform.diagnosis, platform.moves
+    cause, names = cause_of(diagnosis, move), move.members
     match move.cure:
+        case Cure.CORRECT:
+            yield from ways.corrections(names)
+        case Cure.START:
+            yield from ways.starts(cause, names)
+        case Cure.SET_ASIDE:
+            yield from ways.endings(cause, names)
+        case Cure.REJOIN | Cure.REMOVE:
+            yield from ways.rejoins(cause, move, picture)
+        case Cure.PROMOTE:
+            yield from ways.promotions(cause, move, picture)
+        case Cure.REPLACE_HOST if can_install(names[0], platform.cluster):
+            yield from ways.host_replacements(cause, names[0], picture)
+        case Cure.REPLACE_HOST:
+            yield Repair.asking(cause, RepairRequest(Deed.REMOVE_MEMBER, names[0]))
+        case Cure.RENEW:
+            yield from ways.renewals(cause, is_after_start=bool(names))
         case Cure.FREE_SPACE:
+            yield from ways.larger_quotas(cause)
             yield from ways_to_free_space(cause, diagnosis.evidence)
         case Cure.DISARM:
             purpose = "Compare the members, and clear the alarm"
             yield Repair.asking(cause, RepairRequest(Deed.DISARM), purpose)
         case Cure.MEND:
+            yield from ways.completions()
             for fault in faults_in(diagnosis):
                 yield from cures_for(fault, platform)
+        case Cure.REBUILD:
+            yield from ways.rebuilds(cause, names, picture)
+        case Cure.FINISH_REBUILD:
+            yield from ways.rebuild_completions(cause, names)
+        case Cure.CALL_PERSON:
+            yield from ways.tasks(cause, names, picture)
 
 
 def can_install(name: str, cluster: Cluster) -> bool:
@@ -104,7 +126,7 @@ def cures_for(fault: Finding, platform: RepairPlatform) -> Iterator[NextStep]:
         answer = replace(rotation, options=(("--new-ca",),))
         yield Question(fault, Topic.CONSENT, "May the CA be replaced?", (answer,))
     elif kind in (AilmentKind.LOCKED_OUT, AilmentKind.EXPIRED_CA):
-        yield from platform.renewals(fault)
+        yield from platform.moves.renewals(fault)
     elif ailment and kind in MENDING:
         yield Repair.asking(fault, mending(ailment))
 

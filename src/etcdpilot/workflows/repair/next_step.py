@@ -41,8 +41,8 @@ REBUILDS = (Cure.REBUILD, Cure.FINISH_REBUILD)
 LOSS = "Keys that only the others have are lost."
 
 
-async def next_step(platform: RepairPlatform, attempts: Attempts) -> NextStep | None:
-    """Return the next repair, question or task for this cluster, or None if it needs nothing."""
+async def step_by_table(platform: RepairPlatform, attempts: Attempts) -> NextStep | None:
+    """Return the repair, question or task that the rule table leads to, or None."""
     with without_waiting_again(platform.diagnosis.evidence.members):
         step = await StepFinder(platform, attempts).step_in(platform.picture)
     return with_failed_probes(step, platform.diagnosis)

@@ -25,11 +25,12 @@ from etcdpilot.workflows.context.cluster import Cluster
 from etcdpilot.workflows.doctor.diagnose import diagnose
 from etcdpilot.workflows.repair.foreign.chart_pods import ChartMembers
 from etcdpilot.workflows.repair.foreign.foreign_members import ForeignMembers, is_ours
-from etcdpilot.workflows.repair.foreign.foreign_next_step import foreign_platform
 from etcdpilot.workflows.repair.foreign.other_hosts import hosts_read
 from etcdpilot.workflows.repair.foreign.services import ServiceMembers
 from etcdpilot.workflows.repair.interface import RepairRun
+from etcdpilot.workflows.repair.moves import steps_for
 from etcdpilot.workflows.repair.next_step import blocking_disk_fault
+from etcdpilot.workflows.repair.platform_choice import foreign_platform
 from etcdpilot.workflows.repair.rebuild.files import remove_abandoned_files
 from etcdpilot.workflows.repair.rebuild.in_place import is_origin
 
@@ -144,7 +145,7 @@ def step_of_restore(platform: ForeignMembers, run: RepairRun) -> Repair:
     silent = picture.names(lambda member: member.host is HostState.SILENT)
     cure = Cure.FINISH_REBUILD if picture.is_rebuilding else Cure.REBUILD
     move, picture = Move(cure, silent), picture.with_lost(silent)
-    step = next(iter(platform.candidates_for(move, picture)), None)
+    step = next(iter(steps_for(move, picture, platform)), None)
     if isinstance(step, ManualTask):
         raise impossible(step.remedy)
     if step is None and not platform.renewal.is_needed:

@@ -229,9 +229,7 @@ def test_a_host_that_fails_during_the_choice_of_a_repair_hides_no_finding(monkey
     async def failing(*_):
         raise HostFailed("h2", "h2 failed while reading /data.")
 
-    monkeypatch.setattr(
-        "etcdpilot.workflows.repair.foreign.foreign_next_step.foreign_next_step", failing
-    )
+    monkeypatch.setattr("etcdpilot.workflows.repair.platform_choice.foreign_platform", failing)
     before = diagnosis_of(cluster_evidence(dead(2)))
     after = asyncio.run(with_foreign_step(None, before))
     assert after.findings == before.findings and "h2 failed" in diagnosis_text(after, details=True)

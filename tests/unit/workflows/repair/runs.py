@@ -7,6 +7,8 @@ from etcdpilot.applying.volume_rejoin import VolumeRejoin
 from etcdpilot.model.errors import Refused
 from etcdpilot.model.steps.member_steps import AwaitVote
 from etcdpilot.workflows.repair.interface import RepairRun
+from etcdpilot.workflows.repair.moves import steps_for
+from etcdpilot.workflows.repair.platform_choice import foreign_platform
 from etcdpilot.workflows.repair.rebuild.left_out_watch import LeftOutWatch
 from etcdpilot.workflows.repair.rebuild.preparation import Preparation, source_chooser
 from etcdpilot.workflows.repair.rebuild.survivor_files import SurvivorFiles
@@ -48,3 +50,12 @@ async def wait_for_unstarted(volume):
     context = MagicMock(volumes={"m": volume}, added={"m": Mock(member=learner)}, clock=AsyncMock())
     context.connection.client().at().cluster.list = AsyncMock(return_value=Mock(members=[learner]))
     await VolumeRejoin(AwaitVote("m", ("other",)), context).carry_out()
+
+
+async def foreign_next_step(cluster, diagnosis, attempts, run=None):
+    platform = await foreign_platform(cluster, diagnosis, attempts, run)
+    return platform, await platform.next_step(run)
+
+
+def ways_of(platform, move, picture):
+    return steps_for(move, picture, platform)

@@ -27,9 +27,9 @@ from etcdpilot.model.next_step import (
 from etcdpilot.model.repair_picture import Cure, Move
 from etcdpilot.planning.repair.faults import INTERRUPTED
 from etcdpilot.workflows.change.interface import Change
-from etcdpilot.workflows.repair.interface import Attempts
+from etcdpilot.workflows.repair.interface import Attempts, PlatformMoves
 from etcdpilot.workflows.repair.loop import RepairLoop
-from etcdpilot.workflows.repair.next_step import next_step
+from etcdpilot.workflows.repair.next_step import step_by_table
 from tests.unit.data_copies import data_copy
 from tests.unit.doctor_evidence import NO_LEADER, cluster_evidence, member
 from tests.unit.tables import cases, refused_if
@@ -48,10 +48,25 @@ RECOVER = Repair(
 LOSS = Question(fault(), Topic.DATA_LOSS, "?", (replace(REJOIN, options=(ACCEPT_LOSS,)),))
 
 
+class WillingMoves(PlatformMoves):
+    def repairs(self, *_, **__):
+        yield Repair(fault(), Remedy("Repair it."))
+
+    corrections = starts = endings = rejoins = promotions = host_replacements = repairs
+    renewals = larger_quotas = completions = rebuild_completions = repairs
+
+    def rebuilds(self, *_):
+        (repair,) = self.repairs()
+        yield Question(fault(), Topic.DATA_LOSS, "?", (replace(repair, options=(REBUILD,)),))
+
+    def tasks(self, *_):
+        yield ManualTask(fault(), Remedy())
+
+
 class WillingPlatform:
     """Can make each move, and notes those that it makes. The first ones raise `errors`."""
 
-    machine = "host"
+    machine, moves = "host", WillingMoves()
     cluster = Mock(
         **{"wanted.names": {"m1", "m2", "m3"}, "wanted.abilities.follows_manager": False}
     )
@@ -59,15 +74,6 @@ class WillingPlatform:
     def __init__(self, seen_as=None, copies=(), errors=(), members=()):
         self.picture, self.errors, self.made = seen_as or picture(), list(errors), []
         self.diagnosis = diagnosed(cluster_evidence(*members, copies=copies), fault())
-
-    def candidates_for(self, move, picture):
-        repair = Repair(fault(), Remedy("Repair it."))
-        if move.cure is Cure.CALL_PERSON:
-            yield ManualTask(fault(), Remedy())
-        elif move.cure is Cure.REBUILD:
-            yield Question(fault(), Topic.DATA_LOSS, "?", (replace(repair, options=(REBUILD,)),))
-        else:
-            yield repair
 
     async def would_help(self, repair):
         return True
@@ -95,7 +101,7 @@ SILENT_HOST = "DOWN UNKNOWN SILENT"
     },
 )
 async def test_each_question_of_the_table_needs_its_options(seen_as, expected):
-    assert outcome(await next_step(WillingPlatform(seen_as), Attempts())) == expected
+    assert outcome(await step_by_table(WillingPlatform(seen_as), Attempts())) == expected
 
 
 def split(majority, minority):
@@ -117,22 +123,22 @@ def split(majority, minority):
     },
 )
 async def test_only_a_name_chooses_between_histories_with_writes(options, expected):
-    question = await next_step(split(9, 7), Attempts())
+    question = await step_by_table(split(9, 7), Attempts())
     assert outcome(question.answered_by(unattended(options).options)) == expected
 
 
 async def test_the_choice_of_a_history_records_the_writes_that_were_shown():
-    question = await next_step(split(9, 7), Attempts())
+    question = await step_by_table(split(9, 7), Attempts())
     assert question.answers[0].consent == Consent(("m1", "m3"), (ShownCopy("m2", 7, 0),))
 
 
 async def test_yes_does_not_give_up_the_only_writes_for_an_empty_majority():
-    step = await next_step(split(1, 7), Attempts())
+    step = await step_by_table(split(1, 7), Attempts())
     assert isinstance(step, Question) or step.consent.keeps == ("m2",)
 
 
 async def test_histories_without_a_write_need_no_question():
-    assert outcome(await next_step(split(1, 1), Attempts())) == "REJOIN m2"
+    assert outcome(await step_by_table(split(1, 1), Attempts())) == "REJOIN m2"
 
 
 @cases(

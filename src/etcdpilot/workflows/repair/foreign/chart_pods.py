@@ -286,15 +286,24 @@ class ChartMembers(VolumeMembers):
         standing = Standing.WORKING if pod.works and name not in self.unusable else Standing.DOWN
         return MemberView(name, seat, standing, pod.member, host=HostAccess.READ)
 
-    def candidates_for(self, move: Move, picture: Picture) -> Iterator[NextStep]:
-        """Yield the repairs that could make this move. Unfinished work comes first."""
-        if move.cure is Cure.PROMOTE and INTERRUPTED in self.faults:
+    async def next_step(self, run: RepairRun | None) -> NextStep | None:
+        if self.needs_reading:
+            return self.repair_before_reading(next(iter(self.faults), INTERRUPTED))
+        return await super().next_step(run)
+
+    def promotions(self, cause: Finding, move: Move, picture: Picture) -> Iterator[NextStep]:
+        if INTERRUPTED in self.faults:
             yield Repair.asking(INTERRUPTED, RepairRequest(Deed.PROMOTE), "Finish it")
-        elif move.cure is Cure.MEND and INTERRUPTED in self.faults:
+        yield from super().promotions(cause, move, picture)
+
+    def completions(self) -> Iterator[NextStep]:
+        if INTERRUPTED in self.faults:
             yield Repair.through(Means.DATA, INTERRUPTED, "Finish it")
-        elif move.cure is Cure.CALL_PERSON and self.rollout:
+
+    def tasks(self, cause: Finding, idle: tuple[str, ...], picture: Picture) -> Iterator[NextStep]:
+        if self.rollout:
             yield Repair.through(Means.DATA, self.rollout, "Wait for it")
-        yield from super().candidates_for(move, picture)
+        yield from super().tasks(cause, idle, picture)
 
     def task(self, fault: Finding) -> ManualTask:
         """Return the task for a fault, with what the volumes have shown.

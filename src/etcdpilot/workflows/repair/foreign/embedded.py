@@ -18,8 +18,9 @@ from etcdpilot.libs.salvage.new_member import write_raised_snapshot
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import LeftUnhealthy, Refused
 from etcdpilot.model.etcd.space import MIB, QUOTA_OPTION, is_full, quota_in
+from etcdpilot.model.findings import Finding
 from etcdpilot.model.next_step import REBUILD, Means, NextStep, Repair
-from etcdpilot.model.repair_picture import Cure, Move, Picture
+from etcdpilot.model.repair_picture import Cure, Picture
 from etcdpilot.model.reports.diagnosis import Diagnosis
 from etcdpilot.model.reports.disk_room import Filling, RoomDemand
 from etcdpilot.model.reports.given_up import sides_of_survivors
@@ -30,7 +31,6 @@ from etcdpilot.model.spec.embedded_etcd import Embedded, K3s
 from etcdpilot.observing.starts.failed_starts import examine
 from etcdpilot.planning.checks.copies import AffectedMembers, clearance_refusal
 from etcdpilot.planning.repair.classifier import Wishes
-from etcdpilot.planning.repair.faults import cause_of
 from etcdpilot.state.given_up import close_given_up, note_given_up
 from etcdpilot.state.restores import keep_fetched
 from etcdpilot.workflows.backup.survivors import SalvagedCopies
@@ -78,16 +78,12 @@ class EmbeddedMembers(ForeignMembers):
         elif self.is_given_up:
             self.wishes = Wishes(gives_up_all=True)
 
-    def candidates_for(self, move: Move, picture: Picture) -> Iterator[NextStep]:
-        """Yield the repairs that could make this move.
-
-        A rebuild is offered only once --rebuild has given up the data, and only builds a snapshot.
-        """
-        if move.cure is Cure.REBUILD and self.is_given_up:
-            yield Repair.through(
-                Means.DATA, cause_of(self.diagnosis, move), "Build the best snapshot"
-            )
-        yield from super().candidates_for(move, picture)
+    def rebuilds(
+        self, cause: Finding, lost: tuple[str, ...], picture: Picture
+    ) -> Iterator[NextStep]:
+        """Offer a rebuild only once --rebuild has given up the data. It only builds a snapshot."""
+        if self.is_given_up:
+            yield Repair.through(Means.DATA, cause, "Build the best snapshot")
 
     async def stop(self, name: str, *, runs: bool = False) -> bool:
         """Stop nothing, but raise Refused if this member's unit is active, or its etcd `runs`.

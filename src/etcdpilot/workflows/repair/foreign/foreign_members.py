@@ -1,10 +1,11 @@
 """Repairs members that somebody else runs, in their own files or through etcd's API."""
 
 import posixpath
-from collections.abc import Iterable, Iterator, Mapping, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from contextlib import suppress
 from copy import replace
 from functools import partial
+from itertools import chain
 
 from etcdpilot.diagnosing.database.histories import answering_copies
 from etcdpilot.diagnosing.failed_starts.unit_remedies import service_edits
@@ -45,8 +46,10 @@ from etcdpilot.model.next_step import (
     ManualTask,
     Means,
     NextStep,
+    Question,
     Repair,
     RepairRequest,
+    Topic,
 )
 from etcdpilot.model.plans.plans import Plan
 from etcdpilot.model.repair_picture import Cure, Data, Move, Picture, Seat, ServiceState
@@ -61,7 +64,7 @@ from etcdpilot.observing.installed.routes import distinct_url
 from etcdpilot.observing.members.evidence import look_at_members
 from etcdpilot.observing.members.leaderless import is_leaderless_minority
 from etcdpilot.planning.repair.classifier import Wishes, classify
-from etcdpilot.planning.repair.faults import INTERRUPTED, cause_of, denials_in, have_all_moved
+from etcdpilot.planning.repair.faults import INTERRUPTED, denials_in, have_all_moved
 from etcdpilot.planning.repair.member_verdicts import PlatformFacts
 from etcdpilot.workflows.change.interface import Change
 from etcdpilot.workflows.change.plan_loop import plan_if_allowed, require_no_refusals
@@ -87,8 +90,10 @@ from etcdpilot.workflows.repair.foreign.foreign_edits import (
     without_joining_options,
 )
 from etcdpilot.workflows.repair.guesses import wording_of
-from etcdpilot.workflows.repair.interface import Attempts, RepairRun
+from etcdpilot.workflows.repair.interface import Attempts, PlatformMoves, RepairRun
+from etcdpilot.workflows.repair.lost_hosts import probed_external
 from etcdpilot.workflows.repair.moves import change_of, mending
+from etcdpilot.workflows.repair.next_step import answers_in, blocking_disk_fault, step_by_table
 from etcdpilot.workflows.repair.rebuild.site import MemberSupervisor, RebuildSite, Rules
 
 OF_CERTIFICATES = (
@@ -107,7 +112,7 @@ WITH_LOGIN = Remedy(
 OWN_FILE = Remedy("If etcdpilot manages it, name its cluster file:", Command("repair -f FILE"))
 
 
-class ForeignMembers:
+class ForeignMembers(PlatformMoves):
     """Is the `RepairPlatform` for bare endpoints, and the base of all without a cluster file."""
 
     machine = "host"
@@ -147,6 +152,10 @@ class ForeignMembers:
     def picture(self) -> Picture:
         """Return the state of the cluster, as the classifier sums it up for the rule table."""
         return classify(self.diagnosis, self.before_diagnosis, self.wishes, self.facts)
+
+    @property
+    def moves(self) -> PlatformMoves:
+        return self
 
     def unusable_certificates(self) -> Renewal:
         """Find the members' unusable certificates, if a finding suggests that TLS is at fault.
@@ -201,24 +210,42 @@ class ForeignMembers:
             if not (is_start(finding) or is_rejoin(finding) or finding.where in waiting)
         ]
 
-    def candidates_for(self, move: Move, picture: Picture) -> Iterator[NextStep]:
-        """Yield the repairs, questions or tasks that could make this move, the gentlest first."""
-        cause = cause_of(self.diagnosis, move)
-        members = [member for member in self.members if member.name in move.members]
-        match move.cure:
-            case Cure.CORRECT:
-                yield from self.corrections(move.members)
-            case Cure.START:
-                yield from repairs_in_place(self.starts(members))
-            case Cure.REJOIN | Cure.REMOVE if members:
-                yield from self.rejoin_or_removal(cause, move.cure, members[0], picture)
-            case Cure.PROMOTE:  # a new learner may be somebody's work in progress
-                for fault, _ in self.ailments(AilmentKind.READY_LEARNER):
-                    yield Repair.asking(fault, RepairRequest(Deed.PROMOTE), "Promote the learner")
-            case Cure.RENEW:
-                yield from self.renewals(cause)
-            case Cure.CALL_PERSON:
-                yield self.task(next(iter(self.faults), INTERRUPTED))
+    async def next_step(self, run: RepairRun | None) -> NextStep | None:
+        """Return the next repair, question or task, or None if there is no fault.
+
+        A member that runs without its disk becomes a task. So does a missing login, unless the
+        repair needs none, and a question without a repair among its answers.
+        """
+        if disk_fault := blocking_disk_fault(self.diagnosis):
+            return ManualTask(disk_fault, Remedy(f"Follow the finding {disk_fault.rule}."))
+        if not (self.faults or self.unfinished or self.picture.is_rebuilding):
+            return None
+        step = await step_by_table(self, self.attempts)
+        repairs = [each for each in answers_in(step) if isinstance(each, Repair)]
+        no_login = next((each for each in self.faults if each.rule == NO_LOGIN), None)
+        if no_login and not (repairs and all(map(needs_no_login, repairs))):
+            findings = self.diagnosis.findings
+            causes = (each for each in findings if (each.rule, each.where) == no_login.cause)
+            return self.task(next(causes, no_login))  # the members may only hide their quorum
+        if isinstance(step, Question) and not repairs:
+            return self.task(step.cause)
+        if isinstance(step, Question) and step.topic is Topic.LOST_HOST:
+            lost = set(chain.from_iterable(repair.move.members for repair in repairs))
+            silent = [member for member in self.members if member.name in lost]
+            silent = [x for x in silent if self.peer_urls_of_strangers.isdisjoint(x.peer_urls)]
+            return await probed_external(step, silent, self.diagnosis.evidence, MORE_ACCESS)
+        return step
+
+    def promotions(self, cause: Finding, move: Move, picture: Picture) -> Iterator[NextStep]:
+        """Promote only a learner that a finding names. A new one may be somebody's work."""
+        for fault, _ in self.ailments(AilmentKind.READY_LEARNER):
+            yield Repair.asking(fault, RepairRequest(Deed.PROMOTE), "Promote the learner")
+
+    def rebuild_completions(self, cause: Finding, lost: tuple[str, ...]) -> Iterator[NextStep]:
+        yield Repair.through(Means.DATA, INTERRUPTED, "Finish it")
+
+    def tasks(self, cause: Finding, idle: tuple[str, ...], picture: Picture) -> Iterator[NextStep]:
+        yield self.task(next(iter(self.faults), INTERRUPTED))
 
     def mistaken_members(self) -> tuple[str, ...]:
         """Name the members with a known or unfinished correction, or with an outdated peer URL."""
@@ -256,29 +283,24 @@ class ForeignMembers:
             if ailment.member in names:
                 yield Repair.asking(fault, mending(ailment))
 
-    def starts(self, members: Iterable[MemberView]) -> Iterator[Finding]:
-        """Yield the findings whose edits start these members.
+    def starts(self, cause: Finding, names: tuple[str, ...]) -> Iterator[NextStep]:
+        members = (member for member in self.members if member.name in names)
+        return repairs_in_place(chain.from_iterable(map(self.findings_that_start, members)))
+
+    def findings_that_start(self, member: MemberView) -> Iterator[Finding]:
+        """Yield the findings whose edits start this member.
 
         Beside a quorum, a crash without a known cause gets one more start before its rejoin.
         """
-        for member in members:
-            yield from (
-                finding
-                for finding in self.editable
-                if is_start(finding) and finding.facts.about(member.installed).edits
-            )
-            crashes = (
-                each
-                for each in self.faults
-                if (each.rule, each.where) == (UNKNOWN_CRASH, member.name)
-            )
-            edits = service_edits(member) if member.has_examination else []
-            if self.picture.has_quorum and self.can_make(edits):
-                yield from (finding.with_fix(Fix(*edits)) for finding in crashes)
+        for finding in filter(is_start, self.editable):
+            if finding.facts.about(member.installed).edits:
+                yield finding
+        crashes = (x for x in self.faults if (x.rule, x.where) == (UNKNOWN_CRASH, member.name))
+        edits = service_edits(member) if member.has_examination else []
+        if self.picture.has_quorum and self.can_make(edits):
+            yield from (finding.with_fix(Fix(*edits)) for finding in crashes)
 
-    def rejoin_or_removal(
-        self, cause: Finding, cure: Cure, view: MemberView, picture: Picture
-    ) -> Iterator[NextStep]:
+    def rejoins(self, cause: Finding, move: Move, picture: Picture) -> Iterator[NextStep]:
         """Yield the repair that lets this member rejoin, or for the cure REMOVE only removes it.
 
         Yield nothing if a start may still help, its files cannot be edited, only its manager or a
@@ -286,6 +308,9 @@ class ForeignMembers:
         may have been removed on purpose: unless this run has removed it or given up its data, it
         gets only the edits of a finding that rules its data out.
         """
+        view = next((each for each in self.members if each.name in move.members), None)
+        if view is None:
+            return
         member = picture.member(view.name)
         own = [finding for finding in self.editable if finding.facts.about(view.installed).edits]
         is_decided = member.data is Data.GIVEN_UP or view.name in self.attempts.treated(Cure.REMOVE)
@@ -295,7 +320,7 @@ class ForeignMembers:
             return
         if view.installed.manager.owns_members or not view.installed.manager.can_start:
             return  # only its manager adds a member, or only a person starts it
-        if cure is Cure.REMOVE:
+        if move.cure is Cure.REMOVE:
             entry = view.entry
             name = f"{entry.id:x}" if entry and not entry.name else view.name
             remedy = Remedy(f"Remove {view.name}, and let it rejoin later:", REPAIR)
@@ -317,7 +342,7 @@ class ForeignMembers:
                 edits += finding.facts.about(member).edits
         return [*edits, *edits_before_start(member)]
 
-    def renewals(self, cause: Finding) -> Iterator[Repair]:
+    def renewals(self, cause: Finding, *, is_after_start: bool = False) -> Iterator[Repair]:
         """Yield the repair that renews the unusable certificates, if a key of their CA is there."""
         if self.renewal.is_possible:
             purpose = "Renew the certificates in the members' own files"
@@ -572,6 +597,15 @@ class ForeignMembers:
         urls = {distinct_url(each, config.installed) for each in removed}
         endpoints = tuple(each for each in config.endpoints if each not in urls)
         return replace(config, endpoints=endpoints or config.endpoints)
+
+
+def needs_no_login(repair: Repair) -> bool:
+    """Tell whether a repair works without etcd's password, because it only touches the hosts.
+
+    Those are corrections and starts by edits, and finishing a rebuild.
+    """
+    is_start = repair.move.cure in (Cure.CORRECT, Cure.START) and bool(repair.edits)
+    return is_start or repair.move.cure is Cure.FINISH_REBUILD
 
 
 def is_split_widely(picture: Picture) -> bool:

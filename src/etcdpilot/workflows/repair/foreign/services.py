@@ -4,7 +4,7 @@ A rebuild stops and starts them through that manager, and changes only their dat
 installed them can run again afterwards.
 """
 
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Iterator, Sequence
 from copy import replace
 from itertools import chain
 
@@ -30,7 +30,7 @@ from etcdpilot.model.state.installed import InstalledMember
 from etcdpilot.model.state.member_state import Standing
 from etcdpilot.model.state.rebuild_record import rebuild_record_of
 from etcdpilot.planning.repair.classifier import may_recover
-from etcdpilot.planning.repair.faults import INTERRUPTED, cause_of
+from etcdpilot.planning.repair.faults import cause_of
 from etcdpilot.workflows.change.failed_starts import locate_member
 from etcdpilot.workflows.change.machine_locks import volumes_locked
 from etcdpilot.workflows.repair.control_planes import ControlPlanes
@@ -124,6 +124,9 @@ class ServiceMembers(ForeignMembers):
             copy.runs and copy.kind is CopyKind.RETURNED for copy in self.diagnosis.evidence.copies
         )
 
+    async def next_step(self, run: RepairRun | None) -> NextStep | None:
+        return self.with_new_hosts(self.with_other_hosts(await super().next_step(run)))
+
     def with_other_hosts(self, step: NextStep | None) -> NextStep | None:
         """Replace a step by a try of the members' hosts that the user has not named.
 
@@ -191,46 +194,37 @@ class ServiceMembers(ForeignMembers):
         missing -= {member.name for member in self.members}
         return dict(zip(sorted(missing), self.new_hosts, strict=False))
 
-    def candidates_for(self, move: Move, picture: Picture) -> Iterator[NextStep]:
-        """Yield the repairs that could make this move.
+    def endings(self, cause: Finding, names: tuple[str, ...]) -> Iterator[NextStep]:
+        if len(self.old_members()) == len(names):
+            yield Repair.through(Means.DATA, cause, "Stop the old members, and rename their data")
 
-        Services add rebuilds, and ending old members.
-        """
-        cause = cause_of(self.diagnosis, move)
-        match move.cure:
-            case Cure.FINISH_REBUILD:
-                yield Repair.through(Means.DATA, INTERRUPTED, "Finish it")
-            case Cure.REBUILD if self.renewal.is_needed and self.needs_other_certificates:
-                return  # the new cluster could not form, so the renewal comes first
-            case Cure.REBUILD if self.has_hosts and not picture.is_rebuilding:
-                yield from self.obstacles(cause)
-                yield Repair.through(Means.DATA, cause, "Rebuild it from the data that is left")
-            case Cure.SET_ASIDE if len(self.old_members()) == len(move.members):
-                yield Repair.through(
-                    Means.DATA, cause, "Stop the old members, and rename their data"
-                )
-            case _:
-                yield from super().candidates_for(move, picture)
+    def rebuilds(
+        self, cause: Finding, lost: tuple[str, ...], picture: Picture
+    ) -> Iterator[NextStep]:
+        if self.renewal.is_needed and self.needs_other_certificates:
+            return  # the new cluster could not form, so the renewal comes first
+        if self.has_hosts and not picture.is_rebuilding:
+            yield from self.obstacles(cause)
+            yield Repair.through(Means.DATA, cause, "Rebuild it from the data that is left")
 
-    def starts(self, members: Iterable[MemberView]) -> Iterator[Finding]:
-        """Also yield a start for each static pod whose manifest was moved to /etc/kubernetes.
+    def findings_that_start(self, member: MemberView) -> Iterator[Finding]:
+        """Also yield a start for a static pod whose manifest was moved to /etc/kubernetes.
 
         That puts it back, with those of the control plane. It is a guess if its data was not seen.
         """
-        for member in members:
-            yield from super().starts([member])
-            manager = member.installed.manager if member.installed else None
-            if not isinstance(manager, Kubeadm) or manager.parked in ("", Kubeadm.LOST):
-                continue
-            target = target_of(member.location)
-            edits: list[MemberEdit] = [
-                ServiceEdit(target, target.where, is_guess=not member.data.has_wal)
-            ]
-            if manager.parked_programs:
-                edits.append(KubeadmEdit(target))
-            if self.can_make(edits):
-                cause = cause_of(self.diagnosis, Move(Cure.START, (member.name,)))
-                yield cause.with_fix(Fix(*edits))
+        yield from super().findings_that_start(member)
+        manager = member.installed.manager if member.installed else None
+        if not isinstance(manager, Kubeadm) or manager.parked in ("", Kubeadm.LOST):
+            return
+        target = target_of(member.location)
+        edits: list[MemberEdit] = [
+            ServiceEdit(target, target.where, is_guess=not member.data.has_wal)
+        ]
+        if manager.parked_programs:
+            edits.append(KubeadmEdit(target))
+        if self.can_make(edits):
+            cause = cause_of(self.diagnosis, Move(Cure.START, (member.name,)))
+            yield cause.with_fix(Fix(*edits))
 
     def obstacles(self, cause: Finding) -> Iterator[ManualTask]:
         """Yield the tasks that a person must settle before a rebuild stops any member.

@@ -1,24 +1,45 @@
 """Holds what the repairs of containers and charts share: rejoins and rebuilds on volumes."""
 
 from abc import ABC, abstractmethod
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterator, Mapping, Sequence
 from contextlib import AbstractContextManager
 from copy import replace
 from functools import partial
 
 from etcdpilot.diagnosing.database.histories import answering_copies
+from etcdpilot.diagnosing.pods.pod_faults import chart_advice
+from etcdpilot.diagnosing.quota import way_to_larger_quota
 from etcdpilot.drivers.member_volume import RejoinVolume
 from etcdpilot.hosts.data_directory.member_data import MemberData
 from etcdpilot.model.advice import Remedy
+from etcdpilot.model.code_names import (
+    DIFFERENT_DATA,
+    EPHEMERAL_DATA,
+    NO_PERSISTENT_VOLUME,
+    SPLIT_BRAIN,
+    WOULD_LOSE_WRITES,
+)
 from etcdpilot.model.errors import StalePlanError
 from etcdpilot.model.findings import Finding
-from etcdpilot.model.next_step import NO_SAFE_REJOIN, REPAIR, STOPS_CLUSTER, Means, NextStep, Repair
+from etcdpilot.model.next_step import (
+    NO_SAFE_REJOIN,
+    REPAIR,
+    STOPS_CLUSTER,
+    ManualTask,
+    Means,
+    NextStep,
+    Option,
+    Question,
+    Repair,
+    Topic,
+)
 from etcdpilot.model.plans.plans import Plan
 from etcdpilot.model.repair_picture import Cure, Data, MemberPicture, Move, Picture
 from etcdpilot.model.reports.copies import DataCopy
+from etcdpilot.model.reports.histories import History, sides_of
 from etcdpilot.planning.commands.external_members import with_newcomer
 from etcdpilot.planning.repair.classifier import Wishes
-from etcdpilot.planning.repair.faults import INTERRUPTED, cause_of
+from etcdpilot.planning.repair.faults import FULL
 from etcdpilot.planning.repair.volumes import VolumeJoiner, volume_plan
 from etcdpilot.state.directory import LockedState
 from etcdpilot.workflows.change.interface import Change, Goal
@@ -27,6 +48,9 @@ from etcdpilot.workflows.change.planning_input import look
 from etcdpilot.workflows.context.cluster_context import ClusterContext
 from etcdpilot.workflows.repair.foreign.foreign_members import ForeignMembers
 from etcdpilot.workflows.repair.interface import RepairRun
+
+UNKEPT_DATA = (EPHEMERAL_DATA, NO_PERSISTENT_VOLUME)
+VOLUME_CODES = {Topic.HISTORY: SPLIT_BRAIN, Topic.DATA_LOSS: WOULD_LOSE_WRITES}
 
 
 class VolumeMembers(ForeignMembers, ABC):
@@ -52,29 +76,52 @@ class VolumeMembers(ForeignMembers, ABC):
         """Describe this member's rejoin for the planner."""
         return VolumeJoiner(name, self.data[name].place.peer_urls, self.picture.can_learn)
 
-    def candidates_for(self, move: Move, picture: Picture) -> Iterator[NextStep]:
-        """Yield the repairs that could make this move: edits, then a rejoin or rebuild on volumes.
+    def honour_choice(self, run: RepairRun) -> None:
+        """Never discard the member that --member names, unless the others have its writes."""
+        self.wishes = Wishes(run.named)
 
-        No member rejoins twice in a run, or while a member with given-up data still serves.
-        """
-        yield from super().candidates_for(move, picture)
-        cause = cause_of(self.diagnosis, move)
-        match move.cure:
-            case Cure.FINISH_REBUILD:
-                yield Repair.through(Means.DATA, INTERRUPTED, "Finish it")
-            case Cure.REBUILD if picture.bars_rejoin and not self.has_rival(picture):
-                if self.can_rebuild() and not picture.is_rebuilding:
-                    yield from self.ways_to_rebuild_instead(cause, picture)
-            case Cure.REBUILD if self.can_rebuild() and not picture.is_rebuilding:
-                yield Repair.through(Means.DATA, cause, "Rebuild it from the data that is left")
-            case Cure.REJOIN | Cure.REMOVE if not self.has_rival(picture):
-                member = picture.member(move.members[0])
-                if member.name not in self.attempts.treated(Cure.REJOIN):
-                    repair = Repair.through(Means.DATA, cause, f"Let {member.name} rejoin")
-                    yield from self.ways_to_rejoin(repair, member)
+    async def next_step(self, run: RepairRun | None) -> NextStep | None:
+        """Word the step for volumes. A question about histories or a loss gets its own code."""
+        if run is not None:
+            self.honour_choice(run)
+        step = await super().next_step(run)
+        if isinstance(step, ManualTask):
+            return self.with_advice_for_user(step)
+        if run is not None and isinstance(step, Question) and step.topic is Topic.HISTORY:
+            step = keeping_only_writes(step, sides_of(self.diagnosis.evidence), run.options)
+        if isinstance(step, Question) and step.topic in VOLUME_CODES:
+            is_difference = step.cause.rule == DIFFERENT_DATA
+            return replace(step, code=DIFFERENT_DATA if is_difference else VOLUME_CODES[step.topic])
+        return step
 
-    def ways_to_rebuild_instead(self, cause: Finding, picture: Picture) -> Iterator[Repair]:
-        """Yield the rebuild that replaces the rejoins, unless new data would not help a member."""
+    def with_advice_for_user(self, task: ManualTask) -> ManualTask:
+        """Add advice on what only the user changes: the quota, and the values of a chart."""
+        evidence, picture = self.diagnosis.evidence, self.picture
+        is_full = task.cause.rule in FULL
+        is_measured = evidence.space is not None and evidence.space.choice is None
+        quota = way_to_larger_quota(evidence) if is_full and not is_measured else None
+        advice = chart_advice(evidence, is_full=is_full, bars_rejoin=picture.bars_rejoin)
+        works = picture.has_quorum and all(member.works for member in picture.members)
+        is_only_risk = works and all(each.rule in UNKEPT_DATA for each in self.faults)
+        state = "All members work, but their data is still at risk." if is_only_risk else ""
+        return replace(task, remedy=Remedy(state, task.remedy, quota, advice))
+
+    def rejoins(self, cause: Finding, move: Move, picture: Picture) -> Iterator[NextStep]:
+        """No member rejoins twice in a run, or while a member with given-up data still serves."""
+        name = move.members[0]
+        if not self.has_rival(picture) and name not in self.attempts.treated(Cure.REJOIN):
+            repair = Repair.through(Means.DATA, cause, f"Let {name} rejoin")
+            yield from self.ways_to_rejoin(repair, picture.member(name))
+
+    def rebuilds(
+        self, cause: Finding, lost: tuple[str, ...], picture: Picture
+    ) -> Iterator[NextStep]:
+        """A rebuild also replaces rejoins that are not safe, if new data would help each member."""
+        if picture.is_rebuilding or not self.can_rebuild():
+            return
+        if self.has_rival(picture) or not picture.bars_rejoin:
+            yield Repair.through(Means.DATA, cause, "Rebuild it from the data that is left")
+            return
         rebuild = rebuild_for_rejoin(cause)
         spent = (member for member in picture.members if member.is_spent)
         if all(any(self.ways_to_rejoin(rebuild, member)) for member in spent):
@@ -94,10 +141,6 @@ class VolumeMembers(ForeignMembers, ABC):
     @abstractmethod
     def can_rebuild(self) -> bool:
         """Tell whether the members' volumes allow a rebuild."""
-
-    def honour_choice(self, run: RepairRun) -> None:
-        """Never discard the member that --member names, unless the others have its writes."""
-        self.wishes = Wishes(run.named)
 
     async def carry_out(self, repair: Repair, run: RepairRun) -> None:
         """Make a repair: on the volumes under their lock, or else as the base class does."""
@@ -162,3 +205,28 @@ def rebuild_for_rejoin(cause: Finding) -> Repair:
     """Return the rebuild of a serving cluster that no member can safely rejoin."""
     remedy = Remedy(NO_SAFE_REJOIN, f"{STOPS_CLUSTER} To rebuild it:", REPAIR.plus("--rebuild"))
     return Repair(cause, remedy, REPAIR, means=Means.DATA, stops_quorum=True)
+
+
+def keeping_only_writes(
+    question: Question, histories: Sequence[History], options: Sequence[Option]
+) -> NextStep:
+    """Return the rebuild that keeps the only history with writes, in place of the question.
+
+    The question stays if several or none have writes, the user names a member, or the answer is no
+    rebuild. The others may accept a write at any moment, and only their files show users and
+    leases. So only a rebuild may presume this choice: it reads all files, also after the members
+    have stopped. Its consent covers no write, so it asks as soon as it finds one.
+    """
+    written = [history for history in histories if has_writes(history)]
+    if len(written) != 1 or any(option[0] == "--member" for option in options):
+        return question
+    name = written[0][0].name
+    answer = question.answered_by([("--member", name)])
+    if answer is None or answer.move.cure is not Cure.REBUILD:
+        return question
+    return replace(answer, loses="", consent=replace(answer.consent, shown=(), is_presumed=True))
+
+
+def has_writes(history: History) -> bool:
+    """Tell whether any member of this history may have stored a write."""
+    return not all(copy.has_no_write for copy in history)

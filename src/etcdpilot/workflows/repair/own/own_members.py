@@ -1,6 +1,6 @@
 """Tries and carries out repairs of the local processes, units and pods of a cluster file."""
 
-from collections.abc import Iterable, Sequence
+from collections.abc import Sequence
 from contextlib import AbstractAsyncContextManager, AsyncExitStack, nullcontext, suppress
 from copy import replace
 from dataclasses import dataclass
@@ -13,7 +13,6 @@ from etcdpilot.diagnosing.faults.start_faults import failed_members
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.edits import SpecEdit
 from etcdpilot.model.errors import EtcdpilotError
-from etcdpilot.model.findings import Finding
 from etcdpilot.model.next_step import (
     ACCEPT_LOSS,
     RESTORES,
@@ -37,6 +36,7 @@ from etcdpilot.planning.commands.recover_quorum import quorum_refusals
 from etcdpilot.planning.commands.restore import restore_plan
 from etcdpilot.planning.commands.space import Worth, is_worth_it
 from etcdpilot.planning.repair.cures import OF_MEMBERS, ChosenMove, is_mild, is_narrow, marker_plan
+from etcdpilot.planning.repair.table import is_healthy
 from etcdpilot.state.runs import runs
 from etcdpilot.state.store_patience import store_patience
 from etcdpilot.workflows.change.edited_file import read_and_edit
@@ -56,10 +56,18 @@ from etcdpilot.workflows.context.cluster_context import (
     open_through,
 )
 from etcdpilot.workflows.context.cluster_file import interpret
-from etcdpilot.workflows.repair.interface import RepairRun
+from etcdpilot.workflows.repair.interface import Attempts, RepairRun
+from etcdpilot.workflows.repair.lost_hosts import probed
 from etcdpilot.workflows.repair.moves import change_of, open_request
-from etcdpilot.workflows.repair.next_step import answers_in
+from etcdpilot.workflows.repair.next_step import answers_in, step_by_table
+from etcdpilot.workflows.repair.own.backups import with_best_backup
 from etcdpilot.workflows.repair.own.own_moves import OF_OTHER_COMMANDS, OwnMoves, damaged_members
+from etcdpilot.workflows.repair.own.own_obstacles import (
+    after_stops_of_returned,
+    obstacle_before_goal,
+    obstacle_before_table,
+    without_any_host,
+)
 
 PASSING = (StartFault.KILLED, StartFault.UNKNOWN)  # another start may succeed
 ANY_TOKEN = "trial"
@@ -78,19 +86,45 @@ class OwnMembers:
     diagnosis: Diagnosis
     inputs: PlanningInput
     picture: Picture
-    own_moves: OwnMoves
+    moves: OwnMoves
     machine: str
 
     @property
     def cluster(self) -> Cluster:
         return self.goal.cluster
 
-    def renewals(self, cause: Finding) -> Iterable[NextStep]:
-        return self.own_moves.renewals(cause)
+    @property
+    def absent(self) -> tuple[str, ...]:
+        """Name the members that are not in the member list, and whose hosts are not up."""
+        return self.picture.names(lambda x: x.seat is Seat.OUT and x.host is not HostState.UP)
 
-    def candidates_for(self, move: Move, picture: Picture) -> Iterable[NextStep]:
-        """Yield the repairs, questions or tasks that could make this move, the gentlest first."""
-        return self.own_moves.candidates_for(move, picture)
+    async def next_step(self, run: RepairRun | None) -> NextStep | None:
+        """Return the next repair, question or task, or None if the cluster is healthy.
+
+        Obstacles such as an outdated state come before the rule table. A question gets the probes
+        of silent hosts and the best backup. A question or a task begins with the stop of members
+        that run with the data from before a restore.
+        """
+        context, inputs, picture = self.context, self.inputs, self.picture
+        if not self.diagnosis.is_bad and is_healthy(picture):
+            return None
+        step: NextStep | None = obstacle_before_goal(context, self.diagnosis)
+        if step := step or obstacle_before_table(context, self.moves, picture):
+            return step
+        step = await step_by_table(self, run.attempts if run else Attempts())
+        if step is None or isinstance(step, Repair):
+            return step
+        gone = picture.names(lambda member: member.host is HostState.SILENT)
+        if (
+            isinstance(step, Question)
+            and not picture.has_quorum
+            and inputs.wanted.names <= set(gone)
+        ):
+            return await without_any_host(step, context, self.moves)
+        step = await probed(step, gone, context)
+        if run is None or not run.backup:
+            step = await with_best_backup(step, context, inputs, names_kept=run is None)
+        return after_stops_of_returned(step, inputs)
 
     def require_routes(self, move: Move) -> None:
         """Raise an error if the move concerns running members that this machine has no route to.
@@ -164,17 +198,14 @@ class OwnMembers:
             return False
         if request.verb in RESTORES:
             return True
-        absent = picture.names(
-            lambda member: member.host is not HostState.UP and member.seat is Seat.OUT
-        )
-        if set(absent).difference(left_out(self.context)) and not request.awaits_host:
+        if set(self.absent).difference(left_out(self.context)) and not request.awaits_host:
             return False  # they would count for its lock
         if not is_narrow(repair):
             return True
         is_changing = wanted.former or wanted.before or self.inputs.recorded.rollout
         if (
             is_changing
-            or self.own_moves.operations
+            or self.moves.operations
             or damaged_members(picture, self.inputs) - set(repair.move.members)
         ):
             return False
@@ -285,11 +316,10 @@ class OwnMembers:
         It gets the repair's own edits. Unreachable hosts without a member do not count for the
         lock.
         """
-        absent = self.picture.names(
-            lambda member: member.seat is Seat.OUT and member.host is not HostState.UP
-        )
         moving = repair.move.members if repair.move.cure is Cure.REPLACE_HOST else ()
-        lost = change.lost if change.command in RESTORES else frozenset(absent).difference(moving)
+        lost = (
+            change.lost if change.command in RESTORES else frozenset(self.absent).difference(moving)
+        )
         edits = [edit for edit in repair.edits if isinstance(edit, SpecEdit)]
         limit = OnlyCure(
             self.goal.inseparable, Remedy(*edits, repair.command), repair.move, self.inputs

@@ -34,7 +34,7 @@ from etcdpilot.model.next_step import (
     unless_circular,
 )
 from etcdpilot.model.plans.plans import PlanningInput
-from etcdpilot.model.repair_picture import Cure, Data, HostState, MemberPicture, Move, Picture, Seat
+from etcdpilot.model.repair_picture import Cure, Data, HostState, Move, Picture, Seat
 from etcdpilot.model.reports.copies import CopyKind, DataCopy
 from etcdpilot.model.reports.diagnosis import Diagnosis
 from etcdpilot.model.reports.kept_copies import label_of
@@ -55,7 +55,8 @@ from etcdpilot.planning.commands.space import disarm_steps
 from etcdpilot.planning.converge.encryption import needs_tls_migration
 from etcdpilot.planning.converge.members import voting
 from etcdpilot.planning.converge.membership import is_added_by_others
-from etcdpilot.planning.repair.faults import cause_of, denials_in, faults_in
+from etcdpilot.planning.repair.faults import denials_in, faults_in
+from etcdpilot.workflows.repair.interface import PlatformMoves
 from etcdpilot.workflows.repair.moves import NEW_CA
 
 LOSSES = {
@@ -73,7 +74,7 @@ OF_OTHER_COMMANDS = (INTERRUPTED_CHANGE, DRIFTED, APPLY_BLOCKED)
 
 
 @dataclass(frozen=True)
-class OwnMoves:
+class OwnMoves(PlatformMoves):
     """Turns the moves of the rule table into repairs and questions, for a cluster file."""
 
     diagnosis: Diagnosis
@@ -83,29 +84,6 @@ class OwnMoves:
     hosts_in_file: Mapping[str, str]
     # By member: the hosts that an earlier command has recorded as lost.
     gone: Mapping[str, LostHost] = field(default_factory=dict)
-
-    def candidates_for(self, move: Move, picture: Picture) -> Iterator[NextStep]:
-        """Yield the repairs, questions or tasks that could make this move, the gentlest first."""
-        cause, name = cause_of(self.diagnosis, move), next(iter(move.members), "")
-        match move.cure:
-            case Cure.START:
-                yield from self.starts(cause, move.members)
-            case Cure.SET_ASIDE:
-                yield Repair.asking(cause, APPLY, "Stop the old members, and rename their data")
-            case Cure.REJOIN | Cure.PROMOTE | Cure.REMOVE:
-                yield from self.membership_changes(cause, move.cure, picture.member(name))
-            case Cure.REPLACE_HOST:
-                yield from self.host_replacements(cause, name, picture)
-            case Cure.RENEW:
-                yield from self.renewals(cause, is_after_start=bool(move.members))
-            case Cure.FREE_SPACE if any(disarm_steps(self.inputs)):
-                yield Repair.asking(cause, APPLY, "Raise the quota, and clear the alarm")
-            case Cure.FINISH_REBUILD:
-                yield self.finishing_restore(cause, move.members)
-            case Cure.REBUILD:
-                yield from self.rebuilds(cause, move.members, picture)
-            case Cure.CALL_PERSON:
-                yield from self.tasks(cause, move.members, picture)
 
     def starts(self, cause: Finding, names: tuple[str, ...]) -> Iterator[Repair]:
         """Yield the two commands that can start or restart these members: `apply` and `up`."""
@@ -118,15 +96,24 @@ class OwnMoves:
         for request in requests:
             yield Repair.asking(cause, request, purpose)
 
-    def membership_changes(
-        self, cause: Finding, cure: Cure, member: MemberPicture
-    ) -> Iterator[NextStep]:
+    def endings(self, cause: Finding, names: tuple[str, ...]) -> Iterator[Repair]:
+        yield Repair.asking(cause, APPLY, "Stop the old members, and rename their data")
+
+    def larger_quotas(self, cause: Finding) -> Iterator[Repair]:
+        if any(disarm_steps(self.inputs)):
+            yield Repair.asking(cause, APPLY, "Raise the quota, and clear the alarm")
+
+    def promotions(self, cause: Finding, move: Move, picture: Picture) -> Iterator[NextStep]:
+        return self.rejoins(cause, move, picture)  # its plan does what is left of a join
+
+    def rejoins(self, cause: Finding, move: Move, picture: Picture) -> Iterator[NextStep]:
         """Yield the repair that removes this member or lets it rejoin, or a question before it.
 
         It asks before it removes a working learner that somebody else has added, and before a join
         during a change of `tls.mode`.
         """
-        name = member.name
+        cure, name = move.cure, move.members[0]
+        member = picture.member(name)
         if cure is Cure.REMOVE and member.is_well and is_added_by_others(name, self.inputs):
             yield self.question_about_learner(cause, name)
         elif cure is Cure.REMOVE:
@@ -324,6 +311,9 @@ class OwnMoves:
     def has_unmounted_disk(self) -> bool:
         """Tell whether the data disk of any examined member is not mounted."""
         return any(start.unmounted for start in self.diagnosis.evidence.starts)
+
+    def rebuild_completions(self, cause: Finding, lost: tuple[str, ...]) -> Iterator[NextStep]:
+        yield self.finishing_restore(cause, lost)
 
     def finishing_restore(self, cause: Finding, lost: tuple[str, ...]) -> Repair | Question:
         """Return the repair that finishes an interrupted restore or recovery, or first a question.

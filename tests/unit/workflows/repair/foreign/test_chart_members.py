@@ -42,7 +42,7 @@ from tests.unit.workflows.repair.broken_clusters import (
     picture,
     pictured,
 )
-from tests.unit.workflows.repair.runs import unattended
+from tests.unit.workflows.repair.runs import unattended, ways_of
 
 SOUND = DataReport(True, (), "2", "c1", voters=3, applied=9000, logged=9000)
 BLANK, BROKEN = DataReport(), replace(SOUND, **DAMAGED)
@@ -108,7 +108,7 @@ def test_a_volume_is_unusable_only_if_it_explains_the_failure(evidence, volume, 
 def test_a_pod_with_a_usable_volume_is_left_to_kubernetes(evidence, expected):
     chart = chart_with(evidence)
     assert second_pod(chart) == pictured("m2", expected)
-    assert not any(chart.candidates_for(Move(Cure.REJOIN, ("m2",)), picture(m2="FAILS UNUSABLE")))
+    assert not any(ways_of(chart, Move(Cure.REJOIN, ("m2",)), picture(m2="FAILS UNUSABLE")))
 
 
 @cases(
@@ -141,7 +141,7 @@ def test_all_pods_stop_only_for_bad_data_on_claims(unusable, clusters, has_claim
     copies = tuple(data_copy(f"m{number}", each) for number, each in enumerate(clusters, 1))
     evidence = replace(outage(CRASHED), copies=copies_of(*copies))
     chart = chart_with(evidence, unusable=unusable, has_claims=has_claims)
-    assert any(chart.candidates_for(Move(Cure.REBUILD), chart.picture)) is is_offered
+    assert any(ways_of(chart, Move(Cure.REBUILD), chart.picture)) is is_offered
 
 
 @cases("rule, is_read", {"logged in": ("POD-004", True), "no login": ("AUTH-004", False)})
@@ -249,9 +249,7 @@ def test_a_rebuild_replaces_a_rejoin_that_would_race_with_the_script(second, thi
     cluster = replace(picture(m2=second, m3=third), has_quorum=True, can_learn=can_learn)
     offered = [move for move in moves(cluster) if move.cure in (Cure.REJOIN, Cure.REBUILD)]
     assert {move.cure for move in offered} == {cure}
-    (repair,) = chart_with(failing(CRASHED), unusable=["m2", "m3"]).candidates_for(
-        offered[0], cluster
-    )
+    (repair,) = ways_of(chart_with(failing(CRASHED), unusable=["m2", "m3"]), offered[0], cluster)
     assert repair.stops_quorum is (cure is Cure.REBUILD)
 
 

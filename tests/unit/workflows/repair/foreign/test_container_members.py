@@ -19,6 +19,7 @@ from etcdpilot.planning.repair.classifier import with_wishes
 from etcdpilot.workflows.repair.foreign import foreign_members, volume_members
 from etcdpilot.workflows.repair.foreign.containers import ContainerMembers, volumes_of
 from etcdpilot.workflows.repair.interface import Attempts
+from etcdpilot.workflows.repair.moves import steps_for
 from etcdpilot.workflows.repair.rebuild.site import PeerUrls
 from tests.unit.doctor_evidence import NO_LEADER, cluster_evidence, dead, member
 from tests.unit.start_evidence import all_down, one_down, seen
@@ -58,7 +59,7 @@ async def containers(evidence, *findings, attempts=None, stamp=""):
 
 
 def ways_of(platform, move, seen_as=None):
-    ways = platform.candidates_for(move, seen_as or platform.picture)
+    ways = steps_for(move, seen_as or platform.picture, platform)
     return ["unasked" if isinstance(each, Repair) else outcome(each) for each in ways]
 
 

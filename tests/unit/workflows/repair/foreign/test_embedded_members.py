@@ -12,7 +12,6 @@ from etcdpilot.model.next_step import Repair
 from etcdpilot.model.repair_picture import Cure, Move
 from etcdpilot.model.spec.embedded_etcd import K0s, K3s, Rke2
 from etcdpilot.workflows.repair.foreign.embedded import EmbeddedMembers
-from etcdpilot.workflows.repair.foreign.foreign_next_step import foreign_next_step
 from etcdpilot.workflows.repair.interface import Attempts
 from etcdpilot.workflows.repair.rebuild.preparation import Preparation
 from tests.unit.data_copies import salvaged
@@ -27,7 +26,7 @@ from tests.unit.workflows.repair.broken_clusters import (
     outcome,
     three,
 )
-from tests.unit.workflows.repair.runs import unattended
+from tests.unit.workflows.repair.runs import foreign_next_step, unattended
 
 OUTAGE = all_down(seen(1), seen(2), seen(3))
 BUILD = Repair(fault(), Remedy(), move=Move(Cure.REBUILD))

@@ -25,7 +25,6 @@ from etcdpilot.planning.repair.table import correcting
 from etcdpilot.workflows.change.failed_starts import locate_member
 from etcdpilot.workflows.repair.foreign import foreign_certificates, foreign_members
 from etcdpilot.workflows.repair.foreign.foreign_members import ForeignMembers
-from etcdpilot.workflows.repair.foreign.foreign_next_step import foreign_next_step
 from etcdpilot.workflows.repair.interface import Attempts
 from etcdpilot.workflows.repair.next_step import answers_in
 from tests.unit.data_copies import copies_of
@@ -46,6 +45,7 @@ from tests.unit.workflows.repair.broken_clusters import (
     removed,
     three,
 )
+from tests.unit.workflows.repair.runs import foreign_next_step, ways_of
 
 STOPPED, EMPTIED, BROKEN = seen(2), seen(2, data=WIPED), seen(2, data=DAMAGED)
 UNMOUNTED = seen(2, data=WIPED, unmounted="/var/lib/etcd")
@@ -223,7 +223,7 @@ async def test_yes_neither_corrects_nor_starts_a_member_with_another_history(clu
 )
 def test_a_member_is_emptied_only_once_that_is_decided(evidence, seen_as, attempts, edits):
     platform = platform_for(evidence, fault("CLU-004", START), attempts=attempts)
-    ways = platform.candidates_for(Move(Cure.REJOIN, ("m2",)), seen_as)
+    ways = ways_of(platform, Move(Cure.REJOIN, ("m2",)), seen_as)
     assert [edit for way in ways for edit in way.remedy.edits] == edits
 
 
@@ -238,7 +238,7 @@ def test_a_member_is_emptied_only_once_that_is_decided(evidence, seen_as, attemp
 )
 def test_no_member_is_removed_that_could_not_be_brought_back(hosts, commands):
     platform = platform_for(one_down(EMPTIED, installed=hosts), fault())
-    ways = platform.candidates_for(Move(Cure.REMOVE, ("m2",)), platform.picture)
+    ways = ways_of(platform, Move(Cure.REMOVE, ("m2",)), platform.picture)
     assert [each.command for each in ways] == commands
 
 
@@ -268,7 +268,7 @@ def test_what_a_manager_owns_is_not_edited(manager, edits, is_made):
 def test_somebody_elses_learner_is_promoted_only_if_it_is_ready(evidence, ailment, is_run):
     finding = fault("CLU-007", Command("member promote"), facts=FindingFacts(ailment))
     platform = platform_for(evidence, finding)
-    assert any(platform.candidates_for(Move(Cure.PROMOTE, ("m2",)), platform.picture)) is is_run
+    assert any(ways_of(platform, Move(Cure.PROMOTE, ("m2",)), platform.picture)) is is_run
 
 
 @cases(
@@ -287,7 +287,7 @@ def test_somebody_elses_learner_is_promoted_only_if_it_is_ready(evidence, ailmen
 def test_a_correction_also_starts_only_members_that_can_help(seen_as, start, is_started):
     platform = platform_for(all_down(STOPPED), fault("CLU-004", start))
     (move,) = correcting(replace(seen_as, mistaken=("m1",)))
-    assert any(platform.candidates_for(move, seen_as)) is is_started
+    assert any(ways_of(platform, move, seen_as)) is is_started
 
 
 @cases(
@@ -307,7 +307,7 @@ def test_a_correction_also_starts_only_members_that_can_help(seen_as, start, is_
 )
 def test_a_start_does_nothing_but_start_its_members(evidence, finding, is_started):
     platform = platform_for(evidence, finding)
-    assert any(platform.candidates_for(Move(Cure.START, ("m2",)), platform.picture)) is is_started
+    assert any(ways_of(platform, Move(Cure.START, ("m2",)), platform.picture)) is is_started
 
 
 @cases(

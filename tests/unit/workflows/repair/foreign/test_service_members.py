@@ -19,7 +19,6 @@ from etcdpilot.model.state.rebuild_record import RebuildRecord
 from etcdpilot.workflows.doctor import earlier_repairs
 from etcdpilot.workflows.repair.foreign.foreign_certificates import MemberLeaf, Renewal
 from etcdpilot.workflows.repair.foreign.foreign_members import ForeignMembers
-from etcdpilot.workflows.repair.foreign.foreign_next_step import foreign_next_step
 from etcdpilot.workflows.repair.foreign.other_hosts import were_founded_together
 from etcdpilot.workflows.repair.interface import Attempts
 from tests.unit.data_copies import data_copy
@@ -35,7 +34,7 @@ from tests.unit.workflows.repair.broken_clusters import (
     outcome,
     three,
 )
-from tests.unit.workflows.repair.runs import unattended
+from tests.unit.workflows.repair.runs import foreign_next_step, unattended
 
 TWO_LOST = (seen(1), seen(2, data=DAMAGED), seen(3, data=DAMAGED))
 

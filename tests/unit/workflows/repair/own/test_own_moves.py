@@ -35,10 +35,9 @@ from etcdpilot.workflows.repair import moves
 from etcdpilot.workflows.repair.own import own_moves
 from etcdpilot.workflows.repair.own.own_members import ANY_DATA, OwnMembers
 from etcdpilot.workflows.repair.own.own_moves import OwnMoves
-from etcdpilot.workflows.repair.own.own_next_step import (
-    entry_step,
+from etcdpilot.workflows.repair.own.own_obstacles import (
     obstacle_before_goal,
-    own_next_step,
+    obstacle_before_table,
     without_ca_key,
 )
 from tests.unit.data_copies import changed, data_copy
@@ -264,10 +263,9 @@ def test_a_repair_needs_a_cluster_and_its_current_state(evidence, expected):
 )
 def test_yes_resets_no_password(monkeypatch, is_in_state, expected):
     monkeypatch.setattr(EtcdObservation, "refusing", {A: Mock(remedy="")})
-    platform = Mock(inputs=inputs(), picture=seen_as(), diagnosis=diagnosed(cluster_evidence()))
-    platform.own_moves.operations = ()
-    platform.context.connection.can_reset_password = is_in_state
-    assert outcome(entry_step(platform)) == expected
+    ways = OwnMoves(diagnosed(cluster_evidence()), inputs(), (), (), {})
+    context = Mock(connection=Mock(can_reset_password=is_in_state))
+    assert outcome(obstacle_before_table(context, ways, seen_as())) == expected
 
 
 def test_yes_does_not_declare_the_key_of_a_ca_lost():
@@ -378,13 +376,13 @@ async def test_the_table_is_followed_only_if_its_picture_can_be_trusted(
     monkeypatch, platform, alive, expected
 ):
     monkeypatch.setattr(
-        f"{own_next_step.__module__}.probe_lost_members",
+        "etcdpilot.workflows.repair.lost_hosts.probe_lost_members",
         AsyncMock(return_value=LostMemberProbes(alive)),
     )
     monkeypatch.setattr(
         "etcdpilot.workflows.repair.lost_hosts.ways_forward", AsyncMock(return_value=Remedy())
     )
-    assert outcome(await own_next_step(platform)) == expected
+    assert outcome(await platform.next_step(None)) == expected
 
 
 @cases("states, expected", {"a quorum serves": ("dvv", []), "it is needed": ("ddv", ["a person"])})

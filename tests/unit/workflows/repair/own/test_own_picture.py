@@ -20,7 +20,7 @@ from etcdpilot.planning.repair.member_verdicts import MemberJudge
 from etcdpilot.planning.repair.table import moves
 from etcdpilot.rendering.pods import STATEFUL_SET_FILE
 from etcdpilot.workflows.repair.interface import Attempts
-from etcdpilot.workflows.repair.own.own_next_step import own_picture
+from etcdpilot.workflows.repair.own.own_picture import own_picture
 from tests.unit.data_copies import copies_of, data_copy
 from tests.unit.doctor_evidence import NOW, cluster_evidence, dead
 from tests.unit.planning.checks.inputs import (

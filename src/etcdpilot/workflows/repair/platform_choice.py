@@ -1,0 +1,75 @@
+"""Chooses the `RepairPlatform` of a cluster. Clients wait for imports, so these are lazy."""
+
+from __future__ import annotations
+
+__lazy_modules__ = [
+    "etcdpilot.workflows.repair.foreign.chart_pods",
+    "etcdpilot.workflows.repair.foreign.containers",
+    "etcdpilot.workflows.repair.foreign.embedded",
+    "etcdpilot.workflows.repair.foreign.foreign_members",
+    "etcdpilot.workflows.repair.foreign.services",
+    "etcdpilot.workflows.repair.own.own_picture",
+]
+
+from collections.abc import AsyncIterator
+from contextlib import asynccontextmanager
+
+from etcdpilot.model.etcd.comparison import Effort
+from etcdpilot.model.reports.diagnosis import Diagnosis
+from etcdpilot.model.spec.embedded_etcd import K0s, K3s
+from etcdpilot.workflows.context.cluster import Cluster
+from etcdpilot.workflows.context.cluster_context import ClusterContext
+from etcdpilot.workflows.repair.foreign.chart_pods import chart_of
+from etcdpilot.workflows.repair.foreign.containers import ContainerMembers, volumes_of
+from etcdpilot.workflows.repair.foreign.embedded import EmbeddedMembers
+from etcdpilot.workflows.repair.foreign.foreign_members import ForeignMembers
+from etcdpilot.workflows.repair.foreign.services import ServiceMembers
+from etcdpilot.workflows.repair.interface import Attempts, RepairPlatform, RepairRun
+from etcdpilot.workflows.repair.own.own_picture import own_platform
+from etcdpilot.workflows.repair.space import with_space_forecast
+
+
+@asynccontextmanager
+async def open_platform(
+    cluster: Cluster,
+    context: ClusterContext,
+    diagnosis: Diagnosis,
+    run: RepairRun | None = None,
+    effort: Effort | None = None,
+    *,
+    is_settled: bool = True,
+) -> AsyncIterator[RepairPlatform]:
+    """Provide the platform of a diagnosed cluster, until its next step is chosen.
+
+    `is_settled` says that no member is still starting after a repair.
+    """
+    if cluster.owns_configuration:
+        async with own_platform(cluster, context, diagnosis, run, effort) as platform:
+            yield platform
+        return
+    if run is not None:
+        diagnosis = await with_space_forecast(diagnosis, context.connection, run)
+    attempts = run.attempts if run else Attempts()
+    yield await foreign_platform(cluster, diagnosis, attempts, run, is_settled=is_settled)
+
+
+async def foreign_platform(
+    cluster: Cluster,
+    diagnosis: Diagnosis,
+    attempts: Attempts,
+    run: RepairRun | None,
+    *,
+    is_settled: bool = True,
+) -> ForeignMembers:
+    """Return the platform of these members, with what only their hosts or volumes show."""
+    if chart := await chart_of(cluster, diagnosis, attempts, run if is_settled else None):
+        return chart
+    if volumes := volumes_of(cluster.config.installed):
+        containers = ContainerMembers(cluster, diagnosis, attempts)
+        await containers.prepare(volumes)
+        return containers
+    if cluster.config.installed and isinstance(diagnosis.evidence.manager, K3s | K0s):
+        return EmbeddedMembers(cluster, diagnosis, attempts, run)
+    services = ServiceMembers(cluster, diagnosis, attempts)
+    await services.prepare(run)
+    return services
