@@ -1,7 +1,10 @@
-"""Finds, describes and fetches the kept copies of one member, through a shell beside its data."""
+"""Finds, describes and fetches the old data of one member, through a shell beside its data.
+
+`layout_at` is the one search, and `kept_files` says which of its finds are the member's.
+"""
 
 import re
-from collections.abc import Iterable
+from collections.abc import Iterable, Sequence
 from contextlib import suppress
 from copy import replace
 from datetime import UTC, datetime
@@ -13,16 +16,19 @@ from msgspec import Struct
 from etcdpilot.hosts.data_directory.data_download import KEPT
 from etcdpilot.hosts.data_directory.data_files import download
 from etcdpilot.hosts.data_directory.kept_folders import SEARCH_KEPT, parse_survey
-from etcdpilot.hosts.scripts.failed_start_scripts import BLOCK, RunScript
+from etcdpilot.hosts.scripts.failed_start_scripts import BLOCK, READ_BLOCKS, RunScript
 from etcdpilot.libs.identifiers import as_hex
 from etcdpilot.libs.snapshot.bbolt import Corrupt
 from etcdpilot.libs.snapshot.tables import StoredMember, read_tables
+from etcdpilot.libs.snapshot.samples import has_other_change
 from etcdpilot.libs.wal.head import HEAD, owner
+from etcdpilot.libs.wal.origin import FIRST_FILE, first_request_time, read_origin
 from etcdpilot.model.errors import HostFailed
 from etcdpilot.model.etcd.answers import MemberEntry
 from etcdpilot.model.knowledge import Known
 from etcdpilot.model.reports.copies import CopyContent, CopyStorage, DataCopy
 from etcdpilot.model.reports.kept_copies import KeptPlace
+from etcdpilot.model.reports.past_data import DataStart, Descent
 from etcdpilot.model.reports.starts import MemberLocation
 from etcdpilot.observing.starts.data_damage import BoltPieces, ReadPiece
 from etcdpilot.observing.starts.data_files import in_pieces
@@ -62,20 +68,19 @@ class DataOwner(Struct, frozen=True):
         return any(as_hex(each.id) == member_id for each in self.members)
 
 
-async def kept_beside(
-    run: RunScript, place: MemberLocation, others: Iterable[str] = ()
-) -> list[DataCopy]:
-    """List the copies in and beside this data directory. Raise HostFailed if it cannot be searched.
+UNKNOWN_OWNER = DataOwner()
 
-    `others`: the data directories of the other etcds on that host.
-    """
-    copies = await kept_files(run, place, others)
+
+async def kept_beside(run: RunScript, place: MemberLocation) -> list[DataCopy]:
+    """List the copies in and beside this data directory. Raise HostFailed if that fails."""
+    copies = await kept_files(run, await layout_at(run, place))
     return [await described(run, place, *each) for each in copies]
 
 
 async def layout_at(
     run: RunScript, place: MemberLocation, others: Iterable[str] = ()
 ) -> KeptLayout:
+    """Search in and beside this data directory. `others` are those of the other etcds there."""
     printed = await run("looking for kept copies", SEARCH_KEPT, place.data, place.wal, *others)
     return KeptLayout(parse_survey(printed), place)
 
@@ -87,11 +92,8 @@ async def places_set_aside(run: RunScript, place: MemberLocation) -> list[Member
     return [replace(place, data=x.path, options={"wal-dir": x.wal.path}) for x in own if x.wal]
 
 
-async def kept_files(
-    run: RunScript, place: MemberLocation, others: Iterable[str] = ()
-) -> list[tuple[KeptFiles, DataOwner]]:
+async def kept_files(run: RunScript, layout: KeptLayout) -> list[tuple[KeptFiles, DataOwner]]:
     """Return the copies of this member, each with its WAL."""
-    layout = await layout_at(run, place, others)
     copies = [(each, await owner_of(run, each)) for each in layout.copies()]
     if all(each.logs and each.database and layout.is_own_by_place(each.path) for each, _ in copies):
         return copies
@@ -168,9 +170,122 @@ def is_own(files: KeptFiles, whose: DataOwner, layout: KeptLayout, live: DataOwn
     return has_old_name and any(url.rpartition(":")[2] in ports for url in former)
 
 
+async def with_older_data(
+    start: DataStart, run: RunScript, layout: KeptLayout, unused: Sequence[str], project: str
+) -> DataStart:
+    """Add how the data of a working member began, and its copies, unless it has joined later.
+
+    `unused`: data directories elsewhere that no etcd uses. `project`: the directory of its
+    Compose file, if it has one. Raises HostFailed.
+    """
+    place, live = layout.place, layout.live
+    if live.database is None:
+        return replace(start, problem="its own database was not listed")
+    folder = layout.folders.get(f"{place.data}/member")
+    start = replace(start, created=folder.changed if folder else 0)
+    head = await head_of(run, live)
+    if start.restored_at:
+        if (first_run := first_request_time(*head)) is None:
+            return start
+        start = replace(start, restored_at=min(start.restored_at, int(first_run)))
+        return await with_descents(start, run, layout, await kept_files(run, layout), first_run)
+    origin = read_origin(*head)
+    start = replace(start, origin=origin)
+    if origin and origin.member_id not in origin.founders:
+        return replace(start, has_rejoined=True)
+
+    beside = await kept_files(run, layout)
+    elsewhere = [each for each in unused if all(each != files.path for files, _ in beside)]
+    start = replace(start, elsewhere=tuple(elsewhere))
+    if origin is None:
+        return await with_descents(start, run, layout, beside, None)
+    for path in elsewhere:
+        files = (await layout_at(run, replace(place, data=path, options={}))).live
+        whose = await owner_of(run, files)
+        if (whose.member_id, whose.cluster_id) != (
+            as_hex(origin.member_id),
+            as_hex(origin.cluster_id),
+        ):
+            continue
+        # With etcd's default peer URL, unrelated members have the same IDs.
+        is_default = any(DEFAULT_PEER_URL in each.peer_urls for each in whose.members)
+        if is_default and not (project and path.startswith(f"{project}/")):
+            start = replace(start, of_unknown_owner=path)
+        else:
+            beside.append((files, whose))
+    return await with_descents(start, run, layout, beside, origin.began)
+
+
+async def with_descents(
+    start: DataStart,
+    run: RunScript,
+    layout: KeptLayout,
+    found: Iterable[tuple[KeptFiles, DataOwner]],
+    began: float | None,
+) -> DataStart:
+    """Add these copies, and compare those that `began` with the data in use.
+
+    Of restored data, only such copies count: the restore has given up what was before it.
+    """
+    copies, descents = [], {}
+    for files, whose in found:
+        if files.database is None or (start.restored_at and has_our_name(files.path)):
+            continue
+        head = await head_of(run, files)
+        if start.restored_at:
+            origin, is_related = None, first_request_time(*head) == began
+        else:
+            origin = read_origin(*head)
+            is_related = origin is not None and origin.began == began
+        if (is_related and has_our_name(files.path)) or (start.restored_at and not is_related):
+            continue
+        copy = await described(run, layout.place, files, whose)
+        if is_related:
+            if not (copy.revision or start.restored_at):
+                continue
+            descents[copy.name] = await descent_of(run, layout, copy, files)
+        copies.append(copy.with_storage(origin=origin))
+    return replace(start, copies=tuple(copies), descents=descents)
+
+
+async def descent_of(
+    run: RunScript, layout: KeptLayout, copy: DataCopy, files: KeptFiles
+) -> Descent:
+    """Tell whether a copy of the same origin has writes that the files in use lack.
+
+    Those are read after the copy, which may be growing. etcd changes them meanwhile, so a
+    difference counts only if it shows twice.
+    """
+    revision = (await described(run, layout.place, layout.live)).revision
+    if revision and copy.revision and revision < copy.revision and not copy.content.is_estimate:
+        return Descent.AHEAD
+    for _ in range(2):
+        if await in_pieces(run, partial(have_forked, layout.live, files)) != Known(True):
+            return Descent.SAME
+    return Descent.FORKED
+
+
+def have_forked(live: KeptFiles, copy: KeptFiles, read: ReadPiece) -> bool:
+    assert live.database and copy.database
+    try:
+        own, theirs = (BoltPieces(x.listed, read, BLOCK) for x in (live.database, copy.database))
+        return has_other_change(own, theirs)
+    except Corrupt:
+        return False
+
+
+async def head_of(run: RunScript, files: KeptFiles) -> tuple[bytes, int]:
+    """Return the beginning of the first WAL file and its mtime, or nothing if that is deleted."""
+    first = files.wal.files.get(FIRST_FILE) if files.wal else None
+    if first is None:
+        return b"", 0
+    head = await run("reading the beginning of a WAL", READ_BLOCKS, first.path, "0", "1")
+    return head, first.written
+
+
 async def owner_of(run: RunScript, files: KeptFiles) -> DataOwner:
     result = await in_pieces(run, partial(read_owner, files))
-    return result.value if isinstance(result, Known) else DataOwner()
+    return result.value if isinstance(result, Known) else UNKNOWN_OWNER
 
 
 def read_owner(files: KeptFiles, read: ReadPiece) -> DataOwner:
@@ -183,7 +298,7 @@ def read_owner(files: KeptFiles, read: ReadPiece) -> DataOwner:
 
 
 async def described(
-    run: RunScript, place: MemberLocation, files: KeptFiles, whose: DataOwner
+    run: RunScript, place: MemberLocation, files: KeptFiles, whose: DataOwner = UNKNOWN_OWNER
 ) -> DataCopy:
     wal = files.wal.path if files.wal and not files.borrows_wal else files.path
     separate_wal = "" if f"{wal}/".startswith(f"{files.path}/") else wal

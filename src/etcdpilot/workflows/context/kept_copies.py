@@ -28,7 +28,6 @@ from etcdpilot.model.reports.kept_copies import (
     split_name,
 )
 from etcdpilot.observing.starts.kept_copies import (
-    DataOwner,
     described,
     fetch_kept,
     kept_files,
@@ -120,19 +119,24 @@ async def copies_at(
 async def copies_of(site: CopySite) -> list[DataCopy]:
     copies = []
     async with impatient_shell(site) as run:
-        for files, whose in await files_at_site(run, site):
+        layout = await layout_at(run, site.place, site.others)
+        whole = [(layout.live, await owner_of(run, layout.live))] if site.claim else []
+        for files, whose in (*whole, *await kept_files(run, layout)):
             copy = await described(run, site.place, files, whose)
             copy = copy.kept_at(replace(copy.kept, path=site.path_of(files.path)))
             copies.append(as_claim(copy, site) if files.path == site.place.data else copy)
     return copies
 
 
-async def files_at_site(run: RunScript, site: CopySite) -> list[tuple[KeptFiles, DataOwner]]:
-    copies = await kept_files(run, site.place, site.others)
-    if site.claim:
-        whole = (await layout_at(run, site.place)).live
-        copies.insert(0, (whole, await owner_of(run, whole)))
-    return copies
+async def files_at_site(run: RunScript, site: CopySite, path: str) -> dict[str, KeptFiles]:
+    """Return the copies by the paths in their names, or the present data if `path` is that."""
+    layout = await layout_at(run, site.place, site.others)
+    live = layout.live
+    if path == site.place.data and (live.database or live.logs):
+        return {path: live}
+    whole = [live] if site.claim else []
+    kept = (files for files, _ in await kept_files(run, layout))
+    return {site.path_of(files.path): files for files in (*whole, *kept)}
 
 
 def as_claim(copy: DataCopy, site: CopySite) -> DataCopy:
@@ -247,13 +251,10 @@ async def fetch_named(sites: Sequence[CopySite], name: str, into: Path) -> None:
         async with AsyncExitStack() as stack:
             try:
                 run = await stack.enter_async_context(site.shell())
-                copies = {site.path_of(x.path): x for x, _ in await files_at_site(run, site)}
+                copies = await files_at_site(run, site, path)
             except HostFailed as error:  # a former host of the member may have it
                 failures.append(error)
                 continue
-            if path == site.place.data:  # to compare it before it is given up
-                live = (await layout_at(run, site.place)).live
-                copies |= {path: live} if live.database or live.logs else {}
             files = copies.get(path) or copies.get(path.removesuffix("/member"))
             files = files or moved_along(path, copies, site)
             if files := files or await behind_link(run, path, copies, site):

@@ -14,7 +14,7 @@ from etcdpilot.libs.snapshot.bbolt import BoltFile, Corrupt
 from etcdpilot.libs.snapshot.mvcc import read_revisions
 from etcdpilot.model.errors import HostFailed
 from etcdpilot.model.reports.copies import DataCopy
-from etcdpilot.observing.starts.kept_copies import fetch_kept, layout_at
+from etcdpilot.observing.starts.kept_copies import fetch_kept
 from etcdpilot.workflows.context.copy_sites import CopySite
 from etcdpilot.workflows.context.kept_copies import files_at_site
 
@@ -27,12 +27,8 @@ async def opened_quickly(site: CopySite, copy: DataCopy) -> AsyncIterator[Backup
     """Yield a database with all writes of a copy, or of the present data. Raise TimeoutError."""
     with private_folder(copy.name) as folder:
         async with site.shell() as run:
-            if copy.kept.path == site.place.data:
-                matches = [(await layout_at(run, site.place)).live]
-            else:
-                there = await files_at_site(run, site)
-                matches = [x for x, _ in there if site.path_of(x.path) == copy.kept.path]
-            if not matches or (database := matches[0].database) is None:
+            files = (await files_at_site(run, site, copy.kept.path)).get(copy.kept.path)
+            if files is None or (database := files.database) is None:
                 raise HostFailed(copy.kept.member, f"{copy.name} has no database.")
             if database.size > LARGEST_FETCHED:
                 raise TimeoutError
@@ -40,9 +36,9 @@ async def opened_quickly(site: CopySite, copy: DataCopy) -> AsyncIterator[Backup
             revision, size = extent_of(folder / "db")
             is_complete = revision == copy.revision and not copy.content.is_estimate
             if not is_complete:
-                if size > LARGEST_REPLAYED or len(matches[0].logs) > 1:
+                if size > LARGEST_REPLAYED or len(files.logs) > 1:
                     raise TimeoutError
-                await fetch_kept(run, copy.kept.member, matches[0], folder / "data")
+                await fetch_kept(run, copy.kept.member, files, folder / "data")
         if is_complete:
             yield BackupInput(folder / "db", copy.name, is_temporary=True)
             return

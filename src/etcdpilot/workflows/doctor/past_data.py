@@ -149,9 +149,10 @@ async def read_data_start(member: ReachedMember, *, needs_age: bool = False) -> 
             has_doubt = bool(report["beside"] or unused) and not is_intended
             if start.is_closed or not (needs_age or has_doubt):
                 return start
-            from etcdpilot.observing.starts.nearby_copies import with_nearby_copies
+            from etcdpilot.observing.starts.kept_copies import layout_at, with_older_data
 
-            start = await with_nearby_copies(start, run, place, others, unused, project)
+            layout = await layout_at(run, place, others)
+            start = await with_older_data(start, run, layout, unused, project)
             return replace(start, copies=()) if is_intended else start
     except HostFailed as error:
         return DataStart(place.name, error.what.removesuffix("."))
