@@ -19,10 +19,10 @@ from etcdpilot.hosts.data_directory.kept_folders import SEARCH_KEPT, parse_surve
 from etcdpilot.hosts.scripts.failed_start_scripts import BLOCK, READ_BLOCKS, RunScript
 from etcdpilot.libs.identifiers import as_hex
 from etcdpilot.libs.snapshot.bbolt import Corrupt
-from etcdpilot.libs.snapshot.tables import StoredMember, read_tables
 from etcdpilot.libs.snapshot.samples import has_other_change
+from etcdpilot.libs.snapshot.tables import StoredMember, read_tables
 from etcdpilot.libs.wal.head import HEAD, owner
-from etcdpilot.libs.wal.origin import FIRST_FILE, first_request_time, read_origin
+from etcdpilot.libs.wal.summary import FIRST_FILE, first_request_time, read_origin
 from etcdpilot.model.errors import HostFailed
 from etcdpilot.model.etcd.answers import MemberEntry
 from etcdpilot.model.knowledge import Known

@@ -1,4 +1,4 @@
-"""Lists the copies of a cluster with a cluster file, and says what a restore would lose."""
+"""Fills a `LossSurvey` with what a command has seen, and says what a restore would lose."""
 
 from collections.abc import Callable, Collection, Iterable
 from contextlib import suppress
@@ -7,6 +7,11 @@ from datetime import UTC, datetime
 from pathlib import Path
 
 from etcdpilot.backups.stream.moments import NewestData
+from etcdpilot.diagnosing.cluster_state import serving_apart
+from etcdpilot.diagnosing.database.histories import answering_copies
+from etcdpilot.diagnosing.faults.lost_data import data_faults
+from etcdpilot.diagnosing.faults.start_faults import failed_members
+from etcdpilot.etcd.cluster_connection import ClusterConnection
 from etcdpilot.libs.identifiers import as_hex
 from etcdpilot.libs.snapshot.values import Manifest
 from etcdpilot.model.advice import Command, Remedy
@@ -15,7 +20,9 @@ from etcdpilot.model.errors import EtcdpilotError, Refused
 from etcdpilot.model.losses import CopyOrigin, DataTrouble, ListedCopy, LossReport
 from etcdpilot.model.next_step import Topic
 from etcdpilot.model.plans.plans import PlanningInput
+from etcdpilot.model.repair_picture import HostState, Picture
 from etcdpilot.model.reports.copies import CopyContent, CopyKind, DataCopy
+from etcdpilot.model.reports.evidence import ClusterEvidence
 from etcdpilot.model.reports.kept_copies import split_name
 from etcdpilot.model.reports.member_snapshots import time_in
 from etcdpilot.model.state.restore_record import Restore, RestoreSource
@@ -23,6 +30,7 @@ from etcdpilot.planning.checks.data import lost_data, other_owner
 from etcdpilot.planning.commands.recover_quorum import members_with_former_data
 from etcdpilot.state.store import RECOVERY
 from etcdpilot.workflows.change.gate import STORE_SECONDS
+from etcdpilot.workflows.change.member_copies import MemberReader
 from etcdpilot.workflows.context.cluster_context import ClusterContext
 from etcdpilot.workflows.context.copy_sites import sites_of
 from etcdpilot.workflows.context.loss_survey import LossSurvey, as_row
@@ -98,6 +106,36 @@ def add_running_voters(survey: LossSurvey, context: ClusterContext, inputs: Plan
             name, as_hex(status.cluster_id), "", members, content=CopyContent(status.revision)
         )
         survey.add_running(copy.with_process(leader=status.leader), client)
+
+
+async def add_diagnosed(
+    survey: LossSurvey, evidence: ClusterEvidence, picture: Picture, connection: ClusterConnection
+) -> None:
+    """Add the members' copies of the data to a survey, with the faults that the diagnosis found."""
+    for name in picture.names(lambda member: member.host is not HostState.UP):
+        survey.add_cause(name, DataTrouble.UNREACHABLE)
+    survey.aliases = {member.name: member.location.name for member in failed_members(evidence)}
+    for cause in data_faults(evidence):
+        survey.causes.setdefault(cause.member, cause)
+    survey.may_serve = dict.fromkeys(survey.may_serve, False)
+    survey.may_serve |= {member.name: True for member in evidence.returned if member.has_leader}
+    survey.may_serve |= {member.name: True for member in serving_apart(evidence)}
+    reader = MemberReader(evidence, connection, None)
+    for diagnosed in (*answering_copies(evidence), *evidence.copies):
+        # The diagnosis has only estimated these.
+        copy = diagnosed.with_content(keys=None).with_process(runs=False)
+        if copy.url:
+            survey.add_running(copy, reader.client_at(copy.url))
+        elif copy.name not in survey.copies:
+            survey.inventory.add(copy)
+    names = {member.name for member in picture.members} | survey.copies.keys()
+    await survey.add_stopped(sorted(x for x in names if not survey.inventory.can_open(x)))
+
+
+async def add_backups(survey: LossSurvey, context: ClusterContext, inputs: PlanningInput) -> None:
+    """Add the best backups, from the stores and the hosts that answer soon."""
+    stored = await stored_copies(context, inputs.observed.reachable, STORE_SECONDS)
+    survey.add_stored(stored, inputs.recorded.cluster_id)
 
 
 def copy_of_source(source: RestoreSource, manifest: Manifest | None) -> DataCopy:
@@ -197,8 +235,7 @@ async def loss_without_data(
     """List the backups and the kept copies, if no member has data for a recovery."""
     survey = await start_survey(context, inputs)
     await survey.add_stopped(list(survey.causes))
-    stored = await stored_copies(context, inputs.observed.reachable, STORE_SECONDS)
-    survey.add_stored(stored, inputs.recorded.cluster_id)
+    await add_backups(survey, context, inputs)
     survey.reads_volumes = context.lock is not None
     await survey.add_kept()
     return await survey.report("", (), restore_command_for(lost), ())

@@ -8,7 +8,6 @@ from collections.abc import Callable, Iterable, Mapping, Sequence
 from contextlib import suppress
 from copy import replace
 from dataclasses import dataclass
-from itertools import permutations
 from pathlib import Path
 from typing import Protocol
 
@@ -272,7 +271,7 @@ async def loss_by_decision(
         names = heads_of_histories(members, decision.rivals)
         if len(names) < 2:
             names = [rival.name for rival in decision.rivals]
-        return await survey.between((other, kept) for kept, other in permutations(names, 2))
+        return await survey.between_histories(names, names)
     if decision.takes_file and decision.source and read.base:
         file = decision.source
         survey.add_snapshot(copy_of_source(file, read.base.manifest), Path(file.path))

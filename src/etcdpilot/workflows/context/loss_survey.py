@@ -12,6 +12,7 @@ from copy import replace
 from dataclasses import dataclass, field
 from datetime import UTC, datetime
 from functools import partial
+from itertools import permutations
 from pathlib import Path
 
 from etcdpilot.backups.keyring import Keyring
@@ -242,6 +243,11 @@ class LossSurvey:
         loss = await self.between(((name, used) for name in (*others, *read[:1])), used)
         growing = (name for name in loss.open_ended if given_up is None or name in given_up)
         return replace(loss, offers=offers, open_ended=tuple(growing))
+
+    async def between_histories(self, names: Sequence[str], offered: Collection[str]) -> LossReport:
+        """Report what each `offered` history lacks of the others. One copy stands for each."""
+        pairs = ((other, kept) for kept, other in permutations(names, 2) if kept != other)
+        return await self.between(pair for pair in pairs if pair[1] in offered)
 
     async def between(self, pairs: Iterable[tuple[str, str]], used: str = "") -> LossReport:
         """Compare the `pairs`, each a copy that is given up and the one that replaces it.

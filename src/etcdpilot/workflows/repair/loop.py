@@ -62,11 +62,15 @@ from etcdpilot.workflows.repair.causes import show_causes, show_doubts, why_unco
 from etcdpilot.workflows.repair.failed_probes import failed_probes
 from etcdpilot.workflows.repair.guesses import question_about_guess, wording_of
 from etcdpilot.workflows.repair.interface import RepairPlatform, RepairRun
-from etcdpilot.workflows.repair.lost_writes import losses_to_settle, settle_losses
+from etcdpilot.workflows.repair.lost_writes import (
+    losses_to_settle,
+    offer_kept_copies,
+    settle_losses,
+    with_loss_report,
+)
 from etcdpilot.workflows.repair.next_step import (
     ABOUT_HISTORIES,
     REBUILDS,
-    is_about_loss,
     require_choice_honoured,
     task_for,
 )
@@ -248,7 +252,7 @@ class RepairLoop:
         if isinstance(step, ManualTask):
             error = self.leaving_to_person(step, platform.diagnosis)
             if not self.run.backup:
-                self.offer_kept_copies(error, platform)
+                asyncio.run(offer_kept_copies(error, platform, self.run))
             raise error
         show_causes(step, platform.diagnosis, self.run)
         self.tell_failed_probes(platform.diagnosis)
@@ -266,16 +270,6 @@ class RepairLoop:
                 self.told_failures.add(failure)
                 self.run.user.tell(failure)
 
-    def offer_kept_copies(self, error: EtcdpilotError, platform: RepairPlatform) -> None:
-        """Add to an error how to use data that was set aside, if the members have none."""
-        from etcdpilot.workflows.repair.losses import report_of_kept_copies
-
-        loss = asyncio.run(report_of_kept_copies(platform, self.run))
-        if loss is not None:
-            self.run.show_loss(loss)
-            error.advice = Remedy(error.advice, *map(loss.offer_of, loss.offers))
-            error.loss = loss
-
     def ask(self, question: Question, platform: RepairPlatform) -> None:
         """Get the answer to a question from an option or a person, and show its loss.
 
@@ -286,10 +280,7 @@ class RepairLoop:
         if question.caution:
             run.user.tell(question.caution)
         repair = question.answered_by(run.options)
-        shows_loss_now = repair is None or repair.move.cure is not Cure.REBUILD or run.dry_run
-        if shows_loss_now and is_about_loss(question):
-            from etcdpilot.workflows.repair.losses import with_loss_report
-
+        if repair is None or repair.move.cure is not Cure.REBUILD or run.dry_run:
             question = asyncio.run(with_loss_report(question, platform, run))
         if repair is not None:
             run.show_loss(question.loss)
@@ -308,9 +299,7 @@ class RepairLoop:
             return False
         if self.accepted is None or question.topic is Topic.HISTORY:  # the gate checks that
             return True
-        from etcdpilot.workflows.repair.losses import with_loss_report
-
-        now = asyncio.run(with_loss_report(question, platform, self.run, seconds=0.0)).loss
+        now = asyncio.run(with_loss_report(question, platform, self.run, compares_keys=False)).loss
         if now is None or self.accepted.covers(now):
             return True
         self.run.user.tell("More data was lost since the question, so your answer does not count.")
@@ -425,8 +414,6 @@ class RepairLoop:
                 raise refusal
             self.attempt(answer, platform)
         elif topic is Topic.DATA_LOSS and not self.run.may_start_with_loss:
-            from etcdpilot.workflows.repair.losses import with_loss_report
-
             without_command = Remedy(*refusal.advice.lines()[:-1])
             answer = Repair(repair.cause, without_command, options=(ACCEPT_LOSS,))
             question = Question(repair.cause, topic, text, (answer,))
