@@ -584,11 +584,25 @@ def set_apart(line: tuple[Part, ...]) -> Command | None:
     return None
 
 
-def rendered(advice: Advice, selection: Selection, *, space: str = " ") -> str:
+class Surface(Protocol):
+    """Stands for a reader who does not type the commands of etcdpilot."""
+
+    def steps_for(self, command: Command) -> Remedy | None:
+        """Return how this reader does what the command does, or None if only it can do that."""
+
+    def sentence(self, text: str) -> str:
+        """Return a text between the commands, in the terms of this reader."""
+
+
+def rendered(
+    advice: Advice, selection: Selection, *, surface: Surface | None = None, space: str = " "
+) -> str:
     """Render advice as text, with commands that work as printed for the selected cluster.
 
     `space` stands between the words of a command.
     """
+    if surface is not None:
+        advice = Remedy(advice).expanding(surface.steps_for).reworded(surface.sentence)
 
     def pieces(line: tuple[Part, ...]) -> Iterable[str]:
         """Yield one line's texts and commands. A command inside a sentence gets backticks."""

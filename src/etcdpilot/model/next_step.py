@@ -41,7 +41,7 @@ SINGLE_REPAIRS = ("recover nospace", "recover quorum", "pki rescue")
 SINGLE_CURES = {
     FULL: "Make room in the database, and allow writes again",
     LOST_QUORUM: "Rebuild the cluster from the members that have data",
-    LOCKED_OUT: "Restart the members with new certificates",
+    LOCKED_OUT: "Start the members with new certificates",
     EXPIRED_CA: "Create a new CA, which issues all certificates again",
 }
 USE_REPAIR = "Repair the cluster: " + REPAIR

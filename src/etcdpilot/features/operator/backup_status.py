@@ -5,8 +5,7 @@ from datetime import UTC, datetime, timedelta
 
 from etcdpilot.backups.catalogue import StoredBackups, backups
 from etcdpilot.etcd.transport.probe_deadlines import scaled
-from etcdpilot.features.operator.conditions import Document, ResourceCondition, timestamp
-from etcdpilot.features.operator.kubectl_advice import LONGEST
+from etcdpilot.features.operator.conditions import LONGEST, Document, ResourceCondition, timestamp
 from etcdpilot.features.operator.status_writer import ResourceReport
 from etcdpilot.libs.snapshot.values import Manifest
 from etcdpilot.model.errors import EtcdpilotError

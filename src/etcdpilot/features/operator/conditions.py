@@ -13,8 +13,8 @@ from msgspec import Struct
 from etcdpilot.clusterfile.resource import section
 from etcdpilot.diagnosing.summary.member_blocks import member_blocks
 from etcdpilot.features.operator.approval import Approval, ApprovalState
-from etcdpilot.features.operator.kubectl_advice import LONGEST, for_reader
-from etcdpilot.model.advice import Advice, Command, Remedy
+from etcdpilot.features.operator.requests import KubectlSurface
+from etcdpilot.model.advice import Advice, Command, Remedy, rendered
 from etcdpilot.model.errors import EtcdpilotError, Refused, SpecError
 from etcdpilot.model.facts import Ailment
 from etcdpilot.model.findings import Finding
@@ -22,6 +22,7 @@ from etcdpilot.model.next_step import repairs_in
 from etcdpilot.model.reports.maintenance import Trouble
 from etcdpilot.model.reports.member_blocks import alike_blocks, block_lines
 from etcdpilot.model.reports.status import Status
+from etcdpilot.model.selection import Selection
 from etcdpilot.model.spec.cluster import ClusterSpec
 from etcdpilot.model.spec.resources import APPROVE, ResourceName
 from etcdpilot.model.state.membership import Quorum
@@ -30,6 +31,7 @@ from etcdpilot.workflows.context.resources import last_valid_spec
 UNSEEN = dict.fromkeys(
     ("workingVoters", "tolerance", "version", "leader", "members", "clientEndpoints", "nextStep")
 )
+LONGEST = 2000  # characters of a message
 MOST_PROBLEMS = 40  # of errors, and of warnings: a resource must stay below 1.5 MB
 FOLLOW_NEXT_STEP = "Follow status.nextStep."
 Document = dict[str, Any]
@@ -84,6 +86,12 @@ class StatusProblem(Struct, frozen=True):
         document: Document = {key: for_reader(text, name) for key, text in texts.items() if text}
         identity = {"key": self.key or self.reason, "reason": self.reason}
         return document | identity | {"kind": "outage" if self.is_outage else "other"}
+
+
+def for_reader(advice: Advice, name: ResourceName, accepting: Command | None = None) -> str:
+    """Render advice for a status or an event."""
+    selection = Selection(file=name.as_file, names_hosts=False)
+    return rendered(advice, selection, surface=KubectlSurface(name, accepting))[:LONGEST]
 
 
 def message_of(problem: Document) -> str:

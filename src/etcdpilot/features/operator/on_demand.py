@@ -12,8 +12,7 @@ from functools import partial
 from etcdpilot.backups.verification import judge
 from etcdpilot.console.errors import unforeseen
 from etcdpilot.features.operator.backup_status import write_backup_list
-from etcdpilot.features.operator.conditions import StatusProblem, timestamp
-from etcdpilot.features.operator.kubectl_advice import for_reader
+from etcdpilot.features.operator.conditions import StatusProblem, for_reader, timestamp
 from etcdpilot.features.operator.setback import Setback
 from etcdpilot.features.operator.status_writer import ResourceReport
 from etcdpilot.features.operator.upkeep import RoundUpkeep

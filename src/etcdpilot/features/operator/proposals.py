@@ -26,6 +26,7 @@ from etcdpilot.features.operator.conditions import (
     FOLLOW_NEXT_STEP,
     approval_needed,
     degraded,
+    for_reader,
     timestamp,
 )
 from etcdpilot.features.operator.consents import (
@@ -33,7 +34,6 @@ from etcdpilot.features.operator.consents import (
     consent_to_ended_cluster,
     consent_to_lost_writes,
 )
-from etcdpilot.features.operator.kubectl_advice import for_reader
 from etcdpilot.features.operator.requests import (
     ACCEPT_LOSS,
     DESTROY,

@@ -1,16 +1,21 @@
-"""What people can ask the operator to plan. A request is written like the command."""
+"""What people can ask of the operator, and with which kubectl. A request is like its command."""
 
 from __future__ import annotations
 
 import re
+import shlex
+from contextlib import suppress
+from copy import replace
 from datetime import UTC, datetime
 
 from msgspec import Struct
 
+from etcdpilot.model.advice import Command, Placeholder, Remedy, ShellSyntax
 from etcdpilot.model.errors import SpecError
 from etcdpilot.model.moments import LATEST, PastMoment, moment_of
 from etcdpilot.model.reports.survivors import RECOVER_QUORUM
-from etcdpilot.model.spec.resources import OnDemand
+from etcdpilot.model.spec.managers import name_of
+from etcdpilot.model.spec.resources import PAUSED, REQUEST, OnDemand, ResourceName
 
 RESTORE, DESTROY = "restore", "destroy"
 REPLACE, NOSPACE = "member replace", "recover nospace"
@@ -45,6 +50,16 @@ WITHOUT_PLAN = {
     "backup drill": OnDemand.DRILL,
     "upkeep run --only test-restore": OnDemand.DRILL,
     "upkeep run --only doctor": OnDemand.DIAGNOSE,
+}
+OWN_WORK = ("apply", "up")
+# Errors and findings speak to a person who has typed a command. These are the operator's terms.
+AGAIN = r"(?:un (?:the same |this |the )(?:etcdpilot )?(?:command )?again|epeat the command)"
+TERMS = {
+    f"R{AGAIN}": "The operator tries again",
+    f"r{AGAIN}(?: to continue)?": "let the operator try again",
+    r"(?<=[Tt]hen) run:": ":",
+    "cluster file|(?<=match its )file": "spec",
+    "this machine": "the operator",
 }
 TAKE_VALUES = dict.fromkeys(("--lost", "--member"), "a member") | {
     AT: "a time",
@@ -138,3 +153,52 @@ def checked(text: str, option: str, value: str) -> str:
 
 def wrong(text: str, remedy: str) -> SpecError:
     return SpecError(f"The request {text[:80]!r} cannot be read.", remedy=remedy)
+
+
+class KubectlSurface(Struct, frozen=True):
+    """Stands for the reader of a status, who has a spec and kubectl, and has run no command.
+
+    `accepting` is the command that accepts the warning which is shown.
+    """
+
+    name: ResourceName
+    accepting: Command | None = None
+
+    def steps_for(self, command: Command) -> Remedy | None:
+        """Return the edit or the annotation that does the same, or None if it needs a laptop."""
+        name, verb = self.name, command.verb
+        words = [name_of(each) for each in command.without_host().words if each != "--yes"]
+        typed = " ".join(words)
+        restores_any = verb == RESTORE and words[1:2] in ([LATEST], ["FILE"])
+        if not name.has_store and restores_any:
+            return Remedy(replace(command, words=(verb, Placeholder("FILE"), *command.words[2:])))
+        if not name.has_store and verb == "backup save":
+            return Remedy(Command("backup save FILE"))
+        if task := WITHOUT_PLAN.get(typed):
+            return self.with_new_value(f"{task.annotation}=")
+        if verb == "upkeep run" or typed in OWN_WORK:
+            wait = "Wait for the operator, which does that. To follow it:"
+            return Remedy(wait, name.kubectl("describe"))
+        match verb:
+            case "upgrade" | "member add" | "member remove":
+                return Remedy(f"Change the spec ({typed}):", name.kubectl("edit"))
+            case "upkeep accept" if self.accepting:
+                return Remedy(self.accepting)
+            case "state new-key":
+                return Remedy(Command.shell("ssh-keygen -t ed25519 -N {} -f recovery.key", ""))
+            case "down":
+                return Remedy(name.annotate(PAUSED, "true"), command, name.annotate(PAUSED, None))
+        with suppress(SpecError):
+            request = read_request(" ".join((verb, LATEST, *words[2:])) if restores_any else typed)
+            return self.with_new_value(f"{REQUEST}={request.text} # ")
+        return None
+
+    def with_new_value(self, beginning: str) -> Remedy:
+        """Return the command that sets an annotation, with the time at the end of its value."""
+        unique = ShellSyntax(shlex.quote(beginning) + "$(date +%s)")
+        return Remedy(self.name.kubectl("annotate", "--overwrite").plus("{}", unique))
+
+    def sentence(self, text: str) -> str:
+        for pattern, term in TERMS.items():
+            text = re.sub(pattern, term, text)
+        return text

@@ -20,11 +20,10 @@ from etcdpilot.console.errors import unforeseen
 from etcdpilot.features.operator import backup_status, conditions, on_demand, proposals, upkeep
 from etcdpilot.features.operator.agenda import RoundOrder, RoundResult
 from etcdpilot.features.operator.approval import Approval, ApprovalState, approval_in
-from etcdpilot.features.operator.conditions import ResourceCondition, StatusProblem
+from etcdpilot.features.operator.conditions import ResourceCondition, StatusProblem, for_reader
 from etcdpilot.features.operator.drift import client_endpoints, revert_drift
 from etcdpilot.features.operator.file_confinement import confine
 from etcdpilot.features.operator.first_start import settle_first_start
-from etcdpilot.features.operator.kubectl_advice import for_reader
 from etcdpilot.features.operator.log import log
 from etcdpilot.features.operator.lookout import run_with_status_updates, write_status
 from etcdpilot.features.operator.readiness import expects_endpoints

@@ -11,8 +11,7 @@ from datetime import datetime, timedelta
 
 from msgspec import Struct
 
-from etcdpilot.features.operator.conditions import StatusProblem, timestamp
-from etcdpilot.features.operator.kubectl_advice import for_reader
+from etcdpilot.features.operator.conditions import StatusProblem, for_reader, timestamp
 from etcdpilot.model.errors import EtcdpilotError
 from etcdpilot.model.json_values import AwareTime, from_json
 from etcdpilot.model.next_step import repairs_in

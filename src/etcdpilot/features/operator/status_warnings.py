@@ -7,8 +7,7 @@ from collections.abc import Iterator, Sequence
 from copy import replace
 from datetime import UTC, datetime
 
-from etcdpilot.features.operator.conditions import MOST_PROBLEMS
-from etcdpilot.features.operator.kubectl_advice import for_reader
+from etcdpilot.features.operator.conditions import MOST_PROBLEMS, for_reader
 from etcdpilot.features.operator.status_writer import ResourceReport
 from etcdpilot.model.advice import Advice, Command, Remedy
 from etcdpilot.model.code_names import KEYS_DELETED, TWO_SITES_SERVED
@@ -88,12 +87,9 @@ def write_warnings(
 
 def text_of(trouble: Trouble, report: ResourceReport) -> str:
     accepting = report.name.annotate(ACCEPT, ",".join((*accepted_names(report), trouble.key)))
-    remedy = Remedy(trouble.remedy).replacing(
-        lambda x: accepting if x.verb == "upkeep accept" else x
-    )
     place = trouble.key.removeprefix(f"{trouble.code} ")
     headline = trouble.key + AFTER_NAME + trouble.what.removeprefix(f"{place}: ")
-    return for_reader(Remedy(headline, trouble.why, remedy), report.name)
+    return for_reader(Remedy(headline, trouble.why, trouble.remedy), report.name, accepting)
 
 
 def name_of(text: str) -> str:

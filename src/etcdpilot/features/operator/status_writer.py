@@ -12,13 +12,14 @@ from etcdpilot.clusterfile.resource import revision_of
 from etcdpilot.features.operator import conditions
 from etcdpilot.features.operator.approval import approval_in
 from etcdpilot.features.operator.conditions import (
+    LONGEST,
     Document,
     ResourceCondition,
     available,
+    for_reader,
     timestamp,
     unknown,
 )
-from etcdpilot.features.operator.kubectl_advice import LONGEST, for_reader
 from etcdpilot.features.operator.log import log
 from etcdpilot.features.operator.manifests import NAME
 from etcdpilot.features.operator.readiness import readiness

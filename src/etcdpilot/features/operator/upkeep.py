@@ -8,7 +8,7 @@ from math import inf
 from etcdpilot.console.errors import unforeseen
 from etcdpilot.features.operator.approval import digest_of
 from etcdpilot.features.operator.backup_status import write_backup_list
-from etcdpilot.features.operator.kubectl_advice import for_reader
+from etcdpilot.features.operator.conditions import for_reader
 from etcdpilot.features.operator.status_writer import ResourceReport, StatusDialog
 from etcdpilot.model.reports.depth import Depth
 from etcdpilot.model.reports.diagnosis import Diagnosis

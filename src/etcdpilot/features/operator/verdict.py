@@ -12,16 +12,18 @@ from etcdpilot.features.operator.conditions import (
     StatusProblem,
     timestamp,
 )
-from etcdpilot.features.operator.kubectl_advice import OWN_WORK, step_remedy
-from etcdpilot.features.operator.requests import ACCEPT_LOSS, RESTORE
-from etcdpilot.model.advice import Advice, Remedy
+from etcdpilot.features.operator.requests import ACCEPT_LOSS, OWN_WORK, RESTORE, KubectlSurface
+from etcdpilot.model.advice import Advice, Command, Remedy
 from etcdpilot.model.facts import LOST_DATA, LOST_QUORUM
 from etcdpilot.model.findings import HealthQuestion
-from etcdpilot.model.next_step import RESTORES, NextStep, moves_in, repairs_in
+from etcdpilot.model.next_step import RESTORES, NextStep, Question, Repair, moves_in, repairs_in
+from etcdpilot.model.repair_picture import Cure
 from etcdpilot.model.reports.maintenance import OpenProblem, Task
 from etcdpilot.model.reports.status import Status
+from etcdpilot.model.spec.pods import pod_name
 from etcdpilot.model.spec.resources import PAUSED, REQUEST, ResourceName
 from etcdpilot.model.spec.upkeep_policy import Action
+from etcdpilot.planning.repair.policy import UNSEATING
 from etcdpilot.workflows.repair.next_step import REBUILDS
 
 # The parts of a round. Each is the key of its failure.
@@ -154,6 +156,24 @@ class RoundVerdict:
         needs_rebuild = any(move.cure in REBUILDS for move in moves_in(diagnosed))
         needs_rebuild |= any(each.ailment in (LOST_QUORUM, LOST_DATA) for each in self.failures)
         return not plan.asked or (needs_rebuild and plan.request.startswith(RESTORES))
+
+
+def step_remedy(step: NextStep, name: ResourceName) -> Remedy:
+    """Word the next step with its own command in place of `repair`, if kubectl can request that."""
+    if isinstance(step, Question) and "repair" in repairs_in(step.remedy):
+        return Remedy(step.text, *(step_remedy(each, name) for each in step.offered))
+    if not isinstance(step, Repair) or step.single is None:
+        return step.remedy
+    (cure, members), command = step.move, step.single
+    if cure in UNSEATING:  # the operator has one plan for all of these
+        command = Command("member replace {}", members[:1])
+    if KubectlSurface(name).steps_for(command) is None:
+        return step.remedy
+    if cure is not Cure.START:
+        return Remedy(step.label, command)
+    describe = name.in_namespace("describe", "pod", *(pod_name(name.name, x) for x in members))
+    why = "If a pod does not come back within some minutes, see why:"
+    return Remedy(step.label, command, why, describe)
 
 
 def repeats(problem: StatusProblem, earlier: StatusProblem) -> bool:

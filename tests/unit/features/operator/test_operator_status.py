@@ -11,10 +11,14 @@ import pytest
 
 from etcdpilot.features.operator import election, metrics
 from etcdpilot.features.operator.backup_status import recording_condition
-from etcdpilot.features.operator.conditions import ResourceCondition, timestamp, with_conditions
+from etcdpilot.features.operator.conditions import (
+    ResourceCondition,
+    for_reader,
+    timestamp,
+    with_conditions,
+)
 from etcdpilot.features.operator.definition import first_status
 from etcdpilot.features.operator.election import Leadership
-from etcdpilot.features.operator.kubectl_advice import for_reader
 from etcdpilot.features.operator.readiness import expects_endpoints, readiness
 from etcdpilot.features.operator.requests import read_request
 from etcdpilot.features.operator.setback import Setback
@@ -96,6 +100,13 @@ def test_an_advised_restore_is_a_new_request_for_kubectl():
     assert words[:2] == ["kubectl", "annotate"] and request.rpartition("# ")[2].isdigit()
     assert read_request(request).text == "restore latest --lost etcd-1"
     assert "--field-manager=etcdpilot" in words  # or Flux would remove it
+
+
+def test_only_the_sentences_of_advice_get_the_terms_of_the_operator():
+    advice = Remedy("Correct the cluster file:", Command("kv get {}", "cluster file"))
+    assert for_reader(advice, ResourceName("shop", "demo")) == (
+        "Correct the spec:\n    etcdpilot kv get 'cluster file' -f etcdcluster/shop/demo"
+    )
 
 
 class OneLease:
