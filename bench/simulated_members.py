@@ -25,8 +25,7 @@ import grpc
 from etcdpilot.etcd import etcd_pb2 as pb
 from etcdpilot.etcd.transport import methods
 from etcdpilot.kube import api_factory
-from etcdpilot.kube.errors import KubeFailed
-from etcdpilot.kube.interface import ENDPOINT_SLICE, POD, SECRET, KubeObject
+from etcdpilot.kube.interface import ENDPOINT_SLICE, POD, SECRET, KubeFailed, KubeObject
 from etcdpilot.libs.identifiers import cluster_id, member_id
 from etcdpilot.model.spec.pods import (
     CLUSTER_LABEL,

@@ -21,7 +21,6 @@ FILES = (
     "etcdpilot/py.typed",
     "etcdpilot/catalog/__init__.py",
     "etcdpilot/catalog/entries/*",
-    "etcdpilot/catalog/entry.py",
     "etcdpilot/catalog/lookup.py",
     "etcdpilot/etcd/*",
     "etcdpilot/files/__init__.py",

@@ -5,7 +5,7 @@ from __future__ import annotations
 import re
 
 from docs.generate.markdown import anchor, code, escape, table
-from etcdpilot.catalog.entry import CatalogEntry, MessageKind, entries
+from etcdpilot.catalog.lookup import CatalogEntry, MessageKind, entries
 from etcdpilot.diagnosing.failed_starts.starts import CODE_OF
 from etcdpilot.model.codes.codes import EXPLANATIONS, FINDINGS, PROMISES, Explanation
 from etcdpilot.model.codes.diagnosis_codes import DIAGNOSES

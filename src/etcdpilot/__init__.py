@@ -40,7 +40,7 @@ _PLACES = {
     "Watcher": "etcd.api.watch",
     "SyncWatcher": "etcd.sync_client",
     "SyncMirror": "etcd.sync_client",
-    "KeptLease": "etcd.api.keep_alive",
+    "KeptLease": "etcd.api.leases",
     "Endpoint": "etcd.endpoints",
     "OutOfSpace": "etcd.errors",
     "Header": "model.etcd.answers",
@@ -64,7 +64,7 @@ _PLACES = {
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
-    from etcdpilot.etcd.api.keep_alive import KeptLease as KeptLease
+    from etcdpilot.etcd.api.leases import KeptLease as KeptLease
     from etcdpilot.etcd.api.txn import Delete as Delete
     from etcdpilot.etcd.api.txn import Get as Get
     from etcdpilot.etcd.api.txn import If as If

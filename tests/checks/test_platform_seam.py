@@ -30,7 +30,6 @@ ABOUT_PODS = {
     "applying/chart_migration.py",
     "applying/client_secrets.py",
     "diagnosing/pods/pod_blocks.py",
-    "diagnosing/pods/pod_claims.py",
     "diagnosing/pods/pod_faults.py",
     "diagnosing/pods/pod_risks.py",
     "diagnosing/pods/pod_rollouts.py",

@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 
 from etcdpilot.hosts.foreign.foreign_member import RESTART_POD
-from etcdpilot.hosts.foreign.kubeadm_config import read_config
+from etcdpilot.hosts.foreign.static_pods import read_config
 from etcdpilot.hosts.interface import Binaries
 from etcdpilot.model.errors import HostFailed
 from etcdpilot.model.spec.files import FileToWrite

@@ -261,7 +261,7 @@ async def test_a_copy_lasts_while_the_host_reads_and_fails_when_it_stops(
     async with over_ssh(at_controller) as host:
         rest = await host.shell.run("copying", slowly, stdin=pieces, patience=5)
         assert int(rest) == 24 << 20
-        monkeypatch.setattr("etcdpilot.hosts.connection.running_script.STALLED_SECONDS", 0.5)
+        monkeypatch.setattr("etcdpilot.hosts.connection.shell.STALLED_SECONDS", 0.5)
         with pytest.raises(HostFailed) as failed:
             await host.shell.run("copying", "sleep 60", stdin=pieces, patience=600)
         assert "stalled" in failed.value.why

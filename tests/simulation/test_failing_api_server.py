@@ -4,7 +4,7 @@ import asyncio
 
 import pytest
 
-from etcdpilot.kube.errors import KubeUnreachable
+from etcdpilot.kube.interface import KubeUnreachable
 from lab.generators.simulate import in_pods
 from lab.generators.simulate.world.kubernetes.api import MemoryKube
 

@@ -6,7 +6,7 @@ from etcdpilot.diagnosing.rules import diagnosis_of
 from etcdpilot.diagnosing.summary.status_view import status_of
 from etcdpilot.model.reports.depth import Depth
 from etcdpilot.observing.members.brief_answers import as_evidence
-from etcdpilot.observing.members.membership import first_inquiry
+from etcdpilot.observing.members.signs import first_inquiry
 from etcdpilot.workflows.context.cluster import Cluster
 from etcdpilot.workflows.doctor.diagnose import diagnose
 

@@ -11,8 +11,7 @@ from dataclasses import dataclass
 from enum import Enum
 from pathlib import Path
 
-from etcdpilot.catalog.entry import MessageKind
-from etcdpilot.catalog.lookup import recognise
+from etcdpilot.catalog.lookup import MessageKind, recognise
 from etcdpilot.releases.packages import unpack
 from lab.hosts.etcd_binaries import BUILT, PACKAGED, beside
 from lab.support.paths import cache_folder

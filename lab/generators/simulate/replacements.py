@@ -26,7 +26,8 @@ from cryptography.hazmat.primitives.kdf import scrypt
 import etcdpilot
 from etcdpilot.applying import outside_signer
 from etcdpilot.console.repair.heartbeat import Heartbeat
-from etcdpilot.etcd.transport import connections, dialer, fast_stream
+from etcdpilot.etcd.api import snapshots
+from etcdpilot.etcd.transport import connections, dialer
 from etcdpilot.etcd.v2 import v2_api
 from etcdpilot.hosts import consumer_host, lost_host_watch, ssh
 from etcdpilot.hosts.data_directory import wal_extent
@@ -42,7 +43,7 @@ from etcdpilot.model.addresses import MemberUrl
 from etcdpilot.model.etcd.v2_api import V2Store
 from etcdpilot.model.etcd.versions import Version
 from etcdpilot.observing import clock
-from etcdpilot.observing.installed import adoptable_members, consumers, own_machine, stored_data
+from etcdpilot.observing.installed import adoptable_members, consumers, own_machine
 from etcdpilot.observing.probes import handshake, listeners
 from etcdpilot.observing.starts import data_copies, data_files, failed_starts, kept_copies
 from etcdpilot.pki import certificate_parser
@@ -124,7 +125,7 @@ def of_etcdpilot(stage):
         return start_evidence_of(machine, wanted.machine(name).paths).data.value
 
     return {
-        stored_data.stored_data: read_stored,
+        adoptable_members.stored_data: read_stored,
         data_files.head_at: raft_files.head_at,
         data_copies.copy_of_data: raft_files.noted_copy_of_data,
         data_copies.report_of_copy: raft_files.report_of_copy,
@@ -216,7 +217,7 @@ def of_others(stage):
             ),
         ),
         (lease.LeaseClock, "sleep", lambda _, seconds: stage.world.pass_time(seconds)),
-        (fast_stream, "threading", threads),
+        (snapshots, "threading", threads),
         (Stored, "value_of", lru_cache(1024)(Stored.value_of)),
         (MemberUrl, "parse", staticmethod(lru_cache(1024)(MemberUrl.parse))),
         (ipaddress, "ip_address", lru_cache(1024)(ipaddress.ip_address)),

@@ -16,8 +16,7 @@ from pathlib import Path
 from typing import Any
 
 from etcdpilot.kube.api_factory import open_api
-from etcdpilot.kube.errors import KubeConflict
-from etcdpilot.kube.interface import CLAIM, VOLUME, KubeKind
+from etcdpilot.kube.interface import CLAIM, VOLUME, KubeConflict, KubeKind
 from lab.hosts import ledger
 
 PROVISIONER = "lab.invalid/volumes"

@@ -13,8 +13,13 @@ import tempfile
 from functools import cache
 from pathlib import Path
 
-from etcdpilot.clusterfile.local_cluster import FIRST_PORT, HIGHEST_PORT, is_free
-from etcdpilot.hosts.port_reservations import Reservations, opened
+from etcdpilot.clusterfile.local_cluster import (
+    FIRST_PORT,
+    HIGHEST_PORT,
+    Reservations,
+    is_free,
+    opened,
+)
 
 # Some tests need the default ports, which are below. raw_etcd.py and changing.py use those above.
 BEGIN, END = (

@@ -11,7 +11,7 @@ from etcdpilot.applying.consumer_checks import lasting_failure, until_it_works
 from etcdpilot.applying.context import StepContext
 from etcdpilot.applying.failover import pause
 from etcdpilot.hosts.consumer_host import ConsumerHost, open_consumer
-from etcdpilot.hosts.foreign.kubeadm_config import read_config, write_config
+from etcdpilot.hosts.foreign.static_pods import read_config, write_config
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import EtcdpilotError, HostFailed, LockLost, SpecError, StalePlanError
 from etcdpilot.model.spec.consumers import (

@@ -31,7 +31,7 @@ from etcdpilot.model.state.rollout import ChangedMember, Rollout, settings_diges
 from etcdpilot.model.steps.steps import Step
 from etcdpilot.observing.clock import Clock
 from etcdpilot.observing.members.member_status import ask, patience_with
-from etcdpilot.observing.members.membership import membership
+from etcdpilot.observing.members.signs import membership
 from etcdpilot.observing.recorded_state import open_connection
 from etcdpilot.state.directory import LockedState
 from etcdpilot.state.journal import Journal

@@ -18,8 +18,7 @@ from etcdpilot.model.knowledge import Known
 from etcdpilot.model.member_refs import earlier, plain_name
 from etcdpilot.model.sentences import listed
 from etcdpilot.model.state.observation import HostObservation
-from etcdpilot.model.state.old_logs import UNTIL_STOP, LogEnd, OldLogs
-from etcdpilot.model.state.restore_record import Restore
+from etcdpilot.model.state.restore_record import UNTIL_STOP, LogEnd, OldLogs, Restore
 from etcdpilot.observing.members.member_status import ask
 from etcdpilot.observing.starts.data_copies import end_of_log
 from etcdpilot.observing.starts.data_files import data_at

@@ -23,8 +23,7 @@ from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import ClusterFailed
 from etcdpilot.model.etcd.answers import Access
 from etcdpilot.model.spec.users import RoleSpec
-from etcdpilot.model.state.restore_record import Restore
-from etcdpilot.model.state.restored_auth import NO_PASSWORD_HASH, RestoredAuth
+from etcdpilot.model.state.restore_record import NO_PASSWORD_HASH, Restore, RestoredAuth
 from etcdpilot.observing.members.users import ask_whether_enabled
 
 KINDS = {Access.READ: READ, Access.WRITE: WRITE, Access.READWRITE: READ_AND_WRITE}

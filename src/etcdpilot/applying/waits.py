@@ -23,10 +23,9 @@ from etcdpilot.model.reports.starts import DAMAGES
 from etcdpilot.model.state.membership import MemberState, Quorum
 from etcdpilot.model.state.observation import EtcdObservation
 from etcdpilot.observing.members.member_status import ask, ask_only, require_login
-from etcdpilot.observing.members.membership import membership
+from etcdpilot.observing.members.signs import membership
 from etcdpilot.observing.starts.causes import FailureCause, Outlook, for_member
-from etcdpilot.observing.starts.peer_rejection import diagnose_peer_rejection
-from etcdpilot.observing.starts.services import why_not_running
+from etcdpilot.observing.starts.services import diagnose_peer_rejection, why_not_running
 
 if TYPE_CHECKING:
     from etcdpilot.applying.context import StepContext

@@ -169,8 +169,12 @@ def no_key(name: str, manifest: Manifest | None, *, has_keys: bool) -> NoSnapsho
 
 
 async def extracted(given: BackupInput, folder: Path) -> BackupInput:
-    from etcdpilot.libs.archives.extractor import extract
-    from etcdpilot.libs.archives.streams import ArchiveCut, ArchiveDamaged, ArchiveUnusable
+    from etcdpilot.libs.archives.extractor import (
+        ArchiveCut,
+        ArchiveDamaged,
+        ArchiveUnusable,
+        extract,
+    )
 
     ended = threading.Event()
 

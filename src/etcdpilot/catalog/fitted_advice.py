@@ -8,8 +8,7 @@ from copy import replace
 
 from msgspec import Struct, field
 
-from etcdpilot.catalog.entry import CatalogEntry, parse_advice, read_tables
-from etcdpilot.catalog.lookup import Match
+from etcdpilot.catalog.lookup import CatalogEntry, Match, parse_advice, read_tables
 from etcdpilot.model.advice import Act, Advice, Command, Remedy
 from etcdpilot.model.etcd.etcd_option_table import Option, OptionKind
 from etcdpilot.model.etcd.etcd_options import BY_NAME, describe_absence, nearest

@@ -6,8 +6,7 @@ from copy import replace
 from datetime import UTC, datetime
 from itertools import islice
 
-from etcdpilot.catalog.entry import MessageKind, entries
-from etcdpilot.catalog.lookup import LONGEST, Match, recognise, recognise_part
+from etcdpilot.catalog.lookup import LONGEST, Match, MessageKind, entries, recognise, recognise_part
 from etcdpilot.catalog.own_probes import ROUTINE_PROBES, with_callers
 from etcdpilot.catalog.tally import NEAR, SOURCES, KnownLine, MessageTally, RefusedCaller
 from etcdpilot.libs.log_formats import (

@@ -7,8 +7,7 @@ from dataclasses import dataclass, field
 from enum import Enum, auto
 from typing import NamedTuple
 
-from etcdpilot.catalog.entry import CatalogEntry, MessageKind, entries
-from etcdpilot.catalog.lookup import Match
+from etcdpilot.catalog.lookup import CatalogEntry, Match, MessageKind, entries
 from etcdpilot.libs.log_formats import LogTime
 
 SOURCES = 100

@@ -1,7 +1,10 @@
 """Creates the cluster file of a new local cluster, with free ports."""
 
 import errno
+import fcntl
+import os
 import socket
+import tempfile
 from collections.abc import Iterator
 from ipaddress import ip_address
 from itertools import islice
@@ -10,17 +13,55 @@ from pathlib import Path
 from msgspec import Struct
 
 from etcdpilot.files.atomic_writes import write_private
-from etcdpilot.hosts.port_reservations import Reservations
 from etcdpilot.model.addresses import is_address
 from etcdpilot.model.advice import Command
 from etcdpilot.model.errors import SpecError
 from etcdpilot.releases.local_binaries import LocalBinary, named
 from etcdpilot.state.store import RecordDirectory, alone_in
 
+_HELD: dict[Path, int] = {}  # kept open, because closing the file would release all locks
+
 FIRST_PORT = 2379
 # The kernel uses higher ports for outgoing connections, which could take the port of a stopped
 # member.
 HIGHEST_PORT = 32000
+
+
+# Reserves ports until members listen on them, so that two `up` at once choose different ports.
+#
+# For each port, the process that has chosen it locks one byte of a file. The kernel releases the
+# lock when the process ends.
+
+
+class Reservations:
+    """If the file cannot be used, no port counts as reserved."""
+
+    def __init__(self) -> None:
+        self._handle = opened(Path(tempfile.gettempdir()) / f"etcdpilot-ports-{os.geteuid()}")
+
+    def reserve(self, port: int) -> bool:
+        """Whether the port is now reserved for this process."""
+        if self._handle is None:
+            return True
+        try:
+            fcntl.lockf(self._handle, fcntl.LOCK_EX | fcntl.LOCK_NB, 1, port)
+        except OSError:
+            return False
+        return True
+
+
+def opened(path: Path) -> int | None:
+    if path not in _HELD:
+        try:
+            handle = os.open(path, os.O_RDWR | os.O_CREAT | os.O_NOFOLLOW | os.O_CLOEXEC, 0o600)
+        except OSError:
+            return None
+        # The owner of another file could lock all ports.
+        if os.fstat(handle).st_uid != os.geteuid():
+            os.close(handle)
+            return None
+        _HELD[path] = handle
+    return _HELD[path]
 
 
 class LocalClusterOptions(Struct, frozen=True):

@@ -29,8 +29,7 @@ from etcdpilot.console.recovery.restores import (
     tasks_text,
 )
 from etcdpilot.console.recovery.state_copies import believes, given_keys
-from etcdpilot.console.repair.screen import RepairScreen
-from etcdpilot.console.repair.steps import PlanPrinter
+from etcdpilot.console.repair.screen import PlanPrinter, RepairScreen
 from etcdpilot.console.selecting.cluster_selection import select_cluster
 from etcdpilot.console.selecting.invocation import Invocation
 from etcdpilot.console.text import clean, wrapped

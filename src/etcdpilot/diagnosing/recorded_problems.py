@@ -11,8 +11,7 @@ from etcdpilot.model.code_names import KEYS_DELETED, TASK_PROBLEM
 from etcdpilot.model.findings import Finding, HealthQuestion, Severity
 from etcdpilot.model.reports.diagnosis import Diagnosis
 from etcdpilot.model.reports.health_answers import Reply
-from etcdpilot.model.reports.maintenance import OpenProblem, Task
-from etcdpilot.model.reports.problems import ProblemList
+from etcdpilot.model.reports.maintenance import OpenProblem, ProblemList, Task
 from etcdpilot.model.units import roughly
 
 # A diagnosis has rules for what the other tasks look after, so it says how urgent that is now.

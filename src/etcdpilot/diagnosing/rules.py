@@ -49,7 +49,7 @@ from etcdpilot.diagnosing.members import (
     versions,
 )
 from etcdpilot.diagnosing.members.log_events import with_log_events
-from etcdpilot.diagnosing.pods import pod_rules
+from etcdpilot.diagnosing.pods import drift
 from etcdpilot.diagnosing.pods.pod_rules import with_pod_findings
 from etcdpilot.diagnosing.summary.gaps import gaps
 from etcdpilot.model.code_names import (
@@ -100,7 +100,7 @@ def all_rules() -> list[Rule]:
         *returned.RULES,
         clients.too_many_connections,
         *identity.RULES,
-        pod_rules.edited_objects,
+        drift.edited_objects,
         *desired.RULES,
         *backups.RULES,
         *desired.OF_MACHINES,

@@ -11,8 +11,14 @@ from dataclasses import dataclass
 from etcdpilot.drivers.pod_facts import condition, status_of
 from etcdpilot.drivers.pod_namespace import InNamespace
 from etcdpilot.kube.client import KubeApi
-from etcdpilot.kube.errors import KubeFailed, KubeForbidden, KubeUnreachable
-from etcdpilot.kube.interface import POD, ExecOutcome, KubeObject
+from etcdpilot.kube.interface import (
+    POD,
+    ExecOutcome,
+    KubeFailed,
+    KubeForbidden,
+    KubeObject,
+    KubeUnreachable,
+)
 from etcdpilot.kube.objects import FAILED_PULL, IMAGE_FAILURES
 from etcdpilot.model.advice import Advice, Command, Remedy
 from etcdpilot.model.errors import HostFailed

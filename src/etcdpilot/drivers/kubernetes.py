@@ -24,8 +24,17 @@ from etcdpilot.drivers.pod_services import SharedObjects
 from etcdpilot.hosts.cluster_hosts import no_shell
 from etcdpilot.hosts.interface import STACK
 from etcdpilot.hosts.setup.stand_in import StandIn
-from etcdpilot.kube.errors import KubeConflict, KubeFailed, KubeNotFound
-from etcdpilot.kube.interface import CONFIG_MAP, POD, SECRET, STATEFUL_SET, KubeKind, KubeObject
+from etcdpilot.kube.interface import (
+    CONFIG_MAP,
+    POD,
+    SECRET,
+    STATEFUL_SET,
+    KubeConflict,
+    KubeFailed,
+    KubeKind,
+    KubeNotFound,
+    KubeObject,
+)
 from etcdpilot.model.advice import Act, Command, Remedy
 from etcdpilot.model.errors import HostFailed
 from etcdpilot.model.knowledge import Known

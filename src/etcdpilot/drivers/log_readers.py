@@ -168,7 +168,7 @@ class ContainerLog(Struct, frozen=True):
         )
 
     async def recent(self, lines: int) -> str:
-        from etcdpilot.kube.errors import KubeRejected
+        from etcdpilot.kube.interface import KubeRejected
 
         place, texts = (self.namespace, self.pod), []
         read = partial(self.api.logs, *place, container=self.container, lines=lines, seconds=3600)
@@ -180,7 +180,7 @@ class ContainerLog(Struct, frozen=True):
     async def follow(self, lines: int) -> AsyncIterator[str]:
         """Kubernetes ends the stream with the container. Until the next one starts, it refuses, or
         sends the same lines again."""
-        from etcdpilot.kube.errors import KubeNotFound, KubeRejected
+        from etcdpilot.kube.interface import KubeNotFound, KubeRejected
 
         shown = ""
         async for shown in self._stream(lines):

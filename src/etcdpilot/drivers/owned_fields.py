@@ -12,8 +12,7 @@ from typing import Any
 from msgspec import Struct
 
 from etcdpilot.kube.client import KubeApi, address_of
-from etcdpilot.kube.errors import KubeRejected
-from etcdpilot.kube.interface import KubeObject
+from etcdpilot.kube.interface import KubeObject, KubeRejected
 from etcdpilot.kube.objects import annotations_of, selector_text
 from etcdpilot.model.spec.pods import VOTER_LABEL, amount
 from etcdpilot.model.state.drift import WRITTEN_ANNOTATION

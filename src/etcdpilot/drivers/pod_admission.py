@@ -12,8 +12,14 @@ from etcdpilot.drivers import pod_facts
 from etcdpilot.drivers.pod_claims import Claims
 from etcdpilot.drivers.pod_objects import MemberObjects
 from etcdpilot.kube.client import KubeApi
-from etcdpilot.kube.errors import KubeConflict, KubeFailed, KubeForbidden, KubeRejected
-from etcdpilot.kube.interface import POD, KubeObject
+from etcdpilot.kube.interface import (
+    POD,
+    KubeConflict,
+    KubeFailed,
+    KubeForbidden,
+    KubeObject,
+    KubeRejected,
+)
 from etcdpilot.kube.objects import IMAGE_FAILURES, annotations_of, items, part
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import HostFailed

@@ -10,8 +10,7 @@ from dataclasses import dataclass
 from datetime import datetime
 
 from etcdpilot.drivers.pod_namespace import InNamespace
-from etcdpilot.kube.errors import KubeForbidden, KubeRejected
-from etcdpilot.kube.interface import CLAIM, STATEFUL_SET, KubeObject
+from etcdpilot.kube.interface import CLAIM, STATEFUL_SET, KubeForbidden, KubeObject, KubeRejected
 from etcdpilot.kube.objects import annotations_of
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import HostFailed

@@ -34,8 +34,7 @@ from etcdpilot.hosts.data_directory import v2_store
 from etcdpilot.hosts.data_directory.data_download import KEPT, last_wal
 from etcdpilot.hosts.scripts.failed_start_scripts import RunScript
 from etcdpilot.hosts.setup.stand_in import StandIn
-from etcdpilot.kube.errors import KubeForbidden
-from etcdpilot.kube.interface import CLAIM, POD, KubeObject
+from etcdpilot.kube.interface import CLAIM, POD, KubeForbidden, KubeObject
 from etcdpilot.model.advice import Remedy
 from etcdpilot.model.errors import HostFailed, VolumeIsEmpty
 from etcdpilot.model.knowledge import Absent, Known, Unknown

@@ -6,8 +6,7 @@ from dataclasses import dataclass
 
 from etcdpilot.drivers.pod_objects import MemberObjects
 from etcdpilot.kube.client import KubeApi
-from etcdpilot.kube.errors import KubeFailed
-from etcdpilot.kube.interface import EVENT, KubeObject
+from etcdpilot.kube.interface import EVENT, KubeFailed, KubeObject
 from etcdpilot.kube.objects import BLOCKING_EVENTS, last_seen, part
 
 NODE_COMES = ("TriggeredScaleUp", "Nominated")  # of the Cluster Autoscaler, and of Karpenter

@@ -15,8 +15,7 @@ from pathlib import Path
 from etcdpilot.drivers.helper_pods import HelperPods
 from etcdpilot.files.atomic_writes import writing
 from etcdpilot.files.scratch import scratch_folder
-from etcdpilot.kube.errors import KubeUnreachable
-from etcdpilot.kube.interface import PodStream
+from etcdpilot.kube.interface import KubeUnreachable, PodStream
 from etcdpilot.libs.identifiers import cluster_id, member_id
 from etcdpilot.libs.varint import varint
 from etcdpilot.model.etcd.versions import Version

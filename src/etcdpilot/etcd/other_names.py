@@ -118,7 +118,7 @@ MODULES = {
     ("etcdpilot.etcd", "EtcdClient"): CLIENT_IMPORT,
     ("etcdpilot.etcd.client", "Client"): CLIENT_IMPORT,
     ("etcdpilot.etcd.client", "EtcdClient"): CLIENT_IMPORT,
-    ("etcdpilot.etcd.api.keep_alive", "keep_alive"): "async with client.leases.keep(SECONDS)",
+    ("etcdpilot.etcd.api.leases", "keep_alive"): "async with client.leases.keep(SECONDS)",
     ("etcdpilot.etcd.api.watch", "Watch"): "async for event in client.watch(KEY)",
     ("etcdpilot.etcd.api.watch", "watch"): "async for event in client.watch(KEY)",
     ("etcdpilot.testing", "etcd"): "def test_something(etcd), without an import",

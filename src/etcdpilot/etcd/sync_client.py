@@ -18,8 +18,7 @@ from typing import TYPE_CHECKING, Any, Concatenate, Self, cast
 
 from etcdpilot.etcd.api.auth import Auth
 from etcdpilot.etcd.api.cluster import ClusterService
-from etcdpilot.etcd.api.keep_alive import KeptLease
-from etcdpilot.etcd.api.leases import Leases
+from etcdpilot.etcd.api.leases import KeptLease, Leases
 from etcdpilot.etcd.api.maintenance import Maintenance
 from etcdpilot.etcd.api.watch import Watcher
 from etcdpilot.etcd.asyncio_client import Client

@@ -8,8 +8,7 @@ from msgspec import Struct
 
 from etcdpilot.hosts.cluster_hosts import kube_of
 from etcdpilot.kube.client import KubeApi
-from etcdpilot.kube.errors import KubeNotFound
-from etcdpilot.kube.interface import NAMESPACE, SECRET, KubeKind, KubeObject
+from etcdpilot.kube.interface import NAMESPACE, SECRET, KubeKind, KubeNotFound, KubeObject
 from etcdpilot.kube.objects import annotations_of
 from etcdpilot.model.advice import Remedy
 from etcdpilot.model.errors import HostFailed

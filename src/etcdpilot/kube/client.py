@@ -18,7 +18,6 @@ from typing import TYPE_CHECKING, Any
 from urllib.parse import quote
 
 from etcdpilot.kube.background import begin, each_from_there, there
-from etcdpilot.kube.errors import KubeExpired, KubeNotFound, KubeTooBusy
 from etcdpilot.kube.interface import (
     ANSWER_SECONDS,
     OF_KUBELET,
@@ -26,8 +25,11 @@ from etcdpilot.kube.interface import (
     POD,
     ExecOutcome,
     KubeChange,
+    KubeExpired,
     KubeKind,
+    KubeNotFound,
     KubeObject,
+    KubeTooBusy,
     PodStream,
 )
 
@@ -64,7 +66,7 @@ def address_of(document: KubeObject) -> tuple[KubeKind, str, str]:
 
 
 class KubeApi:
-    """Usable from any thread and any event loop. It raises the errors of `kube.errors`.
+    """Usable from any thread and any event loop. It raises the errors of `interface.py`.
 
     `namespace` is empty for kinds that have none, and to list or watch all namespaces. `labels` and
     `fields` are selectors as kubectl takes them. `part` is a subresource, such as `status`.

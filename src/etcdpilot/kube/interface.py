@@ -1,10 +1,13 @@
-"""The kinds and results of Kubernetes' API. Objects are the plain values of their JSON."""
+"""The kinds, results and errors of Kubernetes' API. Objects are the plain values of their JSON."""
 
 from __future__ import annotations
 
 from typing import Any, Literal, Protocol
 
 from msgspec import Struct
+
+from etcdpilot.model.errors import HostFailed
+from etcdpilot.model.store_errors import StoreSilent, WriteConflict
 
 KubeObject = dict[str, Any]
 ANSWER_SECONDS = 30.0
@@ -68,3 +71,44 @@ class PodStream(Protocol):
     async def write(self, data: bytes) -> None: ...
 
     async def close(self) -> None: ...
+
+
+# What a request to Kubernetes can end with. A wrong kubeconfig is a SpecError.
+
+
+class KubeFailed(HostFailed):
+    """`host` is the URL of the API server."""
+
+    answer = ""  # its own message
+
+
+class KubeUnreachable(KubeFailed, StoreSilent):
+    """No answer, or 5xx. A change may or may not have happened."""
+
+
+class KubeTooBusy(KubeUnreachable):
+    """429: nothing has happened."""
+
+
+class KubeUnauthorized(KubeFailed):
+    """401, or the credential plugin of the kubeconfig failed."""
+
+
+class KubeForbidden(KubeFailed):
+    """403: no permission, a quota, or Pod Security."""
+
+
+class KubeNotFound(KubeFailed):
+    """404: the object, its namespace or its kind."""
+
+
+class KubeConflict(KubeFailed, WriteConflict):
+    """409: it exists already, or a precondition does not hold."""
+
+
+class KubeRejected(KubeFailed):
+    """Any other 4xx, such as for an invalid object."""
+
+
+class KubeExpired(KubeRejected):
+    """410: the version to continue a list or a watch from is too old."""

@@ -7,8 +7,7 @@ from datetime import datetime
 from typing import Any
 
 from etcdpilot.kube.client import KubeApi
-from etcdpilot.kube.errors import KubeFailed
-from etcdpilot.kube.interface import VOLUME, KubeObject
+from etcdpilot.kube.interface import VOLUME, KubeFailed, KubeObject
 
 BLOCKING_EVENTS = ("FailedMount", "FailedAttachVolume", "FailedCreatePodSandBox")
 # Why a container waits for its image. Only the first may pass with the kubelet's next try.

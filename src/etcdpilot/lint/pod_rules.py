@@ -14,7 +14,7 @@ from etcdpilot.lint.starts import Texts
 from etcdpilot.lint.texts import Correction, Edit, LintFinding, Place
 from etcdpilot.model.etcd.releases import KNOWN_BAD, without_flaws
 from etcdpilot.model.findings import Severity
-from etcdpilot.model.spec import bitnami
+from etcdpilot.model.spec import containers
 
 OFFICIAL_IMAGE = re.compile(r"(?:coreos|etcd-development)/etcd\b")  # sets no data directory
 KEEPS_RUNNING = "/health?exclude=NOSPACE&serializable=true"
@@ -67,7 +67,7 @@ def separate_replicas(start: EtcdStart, container: Container) -> Iterator[LintFi
     is_plain = start.is_complete or (
         is_started_by_bitnami(start, container.image)
         and not child(container.node, "envFrom")
-        and all(each.may_hold(bitnami.DATA) for each in container.mounts)
+        and all(each.may_hold(containers.BITNAMI_DATA) for each in container.mounts)
     )
     has_peers = any(map(start.find, (*WAYS, "config-file")))
     if re.fullmatch("[2-9]", container.replicas) and is_plain and not has_peers:
@@ -103,7 +103,7 @@ def unmounted_data(
         path = directory or "/var/lib/etcd"
         what = "is not set, so the data is not on a volume"
     if is_started_by_bitnami(start, image):
-        if not mounts or any(x.may_hold(file) for x in mounts for file in bitnami.CONFIG_FILES):
+        if not mounts or any(x.may_hold(file) for x in mounts for file in containers.CONFIG_FILES):
             return  # it is temporary, or that file may name another directory
         what = f"is {path} in Bitnami's image, which is not on a volume"
         remedy = "Mount the volume at /bitnami/etcd. If the container has data, copy that to the volume first."
@@ -113,7 +113,11 @@ def unmounted_data(
 
 
 def data_path(start: EtcdStart, image: str) -> str:
-    return bitnami.DATA if is_started_by_bitnami(start, image) else start.value("data-dir") or ""
+    return (
+        containers.BITNAMI_DATA
+        if is_started_by_bitnami(start, image)
+        else start.value("data-dir") or ""
+    )
 
 
 def is_started_by_bitnami(start: EtcdStart, image: str) -> bool:

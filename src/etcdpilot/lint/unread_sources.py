@@ -22,7 +22,7 @@ from etcdpilot.lint.settings import EtcdStart, Setting, known
 from etcdpilot.lint.starts import ShellCommand, Texts, starts_member
 from etcdpilot.lint.texts import TEMPLATE_PART, Document, Place, without_template_suffix
 from etcdpilot.model.etcd.etcd_options import option
-from etcdpilot.model.spec import bitnami
+from etcdpilot.model.spec import containers
 
 TLS_FILES = ("cert-file", "key-file", "ca-file", "crl-file")
 TOOLS = ("etcdctl", "etcdutl", "etcdpilot")
@@ -195,7 +195,9 @@ class UnreadSources:
             why = f"its image has etcd {old[1]}, and the rules are those of 3.4 and later"
             yield UnreadSource(start.place, why, is_needed=False)
         for mount in mounts if "bitnami" in image and not start.find("config-file") else ():
-            files = [x for x in bitnami.CONFIG_FILES if known(mount.target) and mount.may_hold(x)]
+            files = [
+                x for x in containers.CONFIG_FILES if known(mount.target) and mount.may_hold(x)
+            ]
             if files and not any(self.has(each, mounts) for each in files):
                 why = f"the configuration in {mount.source or mount.target} was not read; pass that too"
                 yield UnreadSource(start.place, why)

@@ -25,7 +25,7 @@ from pathlib import Path
 from typing import Any, Protocol
 
 from etcdpilot.files.atomic_writes import write_private
-from etcdpilot.kube.errors import KubeNotFound
+from etcdpilot.kube.interface import KubeNotFound
 from etcdpilot.model.errors import Busy, HostFailed, LockLost
 from etcdpilot.model.spec.pods import GROUP
 from etcdpilot.model.state.locks import CONTINUE, STOPPED, Holder, Progress, printable

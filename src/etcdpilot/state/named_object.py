@@ -9,8 +9,7 @@ from collections.abc import Awaitable, Callable, Mapping
 from msgspec import Struct, field
 
 from etcdpilot.kube.client import KubeApi
-from etcdpilot.kube.errors import KubeNotFound, KubeUnreachable
-from etcdpilot.kube.interface import KubeKind, KubeObject
+from etcdpilot.kube.interface import KubeKind, KubeNotFound, KubeObject, KubeUnreachable
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.spec.pods import GROUP
 

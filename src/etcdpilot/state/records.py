@@ -288,7 +288,7 @@ HASHED_BACKUP = Note("hashed-backup.json", str, "", if_damaged=None)
 ACCEPTED_LOSSES = Note[tuple[str, ...]](
     "accepted-losses.json", tuple[str, ...], (), if_damaged=None
 )
-# The URLs of the files that identify the stores: see `backups/store_identity.py`.
+# The URLs of the files that identify the stores: see `backups/store_urls.py`.
 KNOWN_STORES = Note[tuple[str, ...]]("known-stores.json", tuple[str, ...], (), if_damaged=None)
 # The recovery key for which a change has last copied the state into the stores.
 COPIED_FOR = Note("copied-for.json", str, "", if_damaged=None)

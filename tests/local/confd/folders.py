@@ -12,8 +12,8 @@ from typing import Any
 
 from etcdpilot.features.confd.log import ConfdLog
 from etcdpilot.features.confd.loops import Confd, HistoryLost, KeyUpdate, State, covers
+from etcdpilot.features.confd.settings import ConfdSettings
 from etcdpilot.features.confd.templates.world import TemplateEnvironment
-from etcdpilot.features.confd.values import ConfdSettings
 
 
 @dataclass

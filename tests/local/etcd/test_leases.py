@@ -6,7 +6,7 @@ import asyncio
 
 import pytest
 
-from etcdpilot.etcd.api import keep_alive
+from etcdpilot.etcd.api import leases
 from etcdpilot.etcd.client import CoreClient
 from etcdpilot.etcd.errors import NotFound
 from lab.support.local.etcd_clients import eventually, restart_member, tls_of
@@ -64,9 +64,9 @@ async def test_a_lease_that_somebody_revoked_is_reported_as_lost(client: CoreCli
 async def test_a_lease_that_ended_while_this_machine_slept_is_reported_as_lost(
     client: CoreClient, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    awake = keep_alive.now
+    awake = leases.now
     async with client.leases.keep(60) as lease:
-        monkeypatch.setattr(keep_alive, "now", lambda: awake() + 60)
+        monkeypatch.setattr(leases, "now", lambda: awake() + 60)
         assert lease.over
         await asyncio.wait_for(lease.lost.wait(), 10)
 

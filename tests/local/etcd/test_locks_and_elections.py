@@ -11,7 +11,7 @@ from typing import Any
 import pytest
 
 from etcdpilot import Client, Lost, Put, SyncClient
-from etcdpilot.etcd.api import keep_alive
+from etcdpilot.etcd.api import leases
 from etcdpilot.etcd.recipes.claims import LockClaim
 from lab.support.local.etcd_clients import eventually, newest_release, restart_member, tls_of, value
 from lab.support.local.raw_etcd import RawCluster
@@ -151,10 +151,10 @@ async def test_the_work_under_a_lock_is_cancelled_if_its_key_is_deleted(client: 
 async def test_work_that_does_not_await_hears_at_its_end_that_the_lock_was_lost(
     client: Client, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    started = keep_alive.now
+    started = leases.now
     with pytest.raises(Lost, match="busy could not be kept"):
         async with client.lock("busy"):
-            monkeypatch.setattr(keep_alive, "now", lambda: started() + 20)
+            monkeypatch.setattr(leases, "now", lambda: started() + 20)
 
 
 async def test_a_lock_is_free_even_if_its_owner_is_cancelled_while_it_gives_it_back(

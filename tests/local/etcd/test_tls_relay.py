@@ -12,8 +12,8 @@ import pytest
 
 from etcdpilot import Client, SyncClient, Tls
 from etcdpilot.applying.own_certificate import require_no_lockout
-from etcdpilot.catalog.entry import MessageKind
 from etcdpilot.catalog.log_summary import LogSummary
+from etcdpilot.catalog.lookup import MessageKind
 from etcdpilot.catalog.tally import RefusedCaller
 from etcdpilot.etcd.cluster_connection import ClusterConnection, TlsCredentials
 from etcdpilot.etcd.endpoints import Endpoint

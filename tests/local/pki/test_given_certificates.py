@@ -18,8 +18,7 @@ from etcdpilot.model.spec.files import FileObservation
 from etcdpilot.model.state.membership import Membership
 from etcdpilot.model.state.observation import EtcdObservation, HostObservation, Observation, Process
 from etcdpilot.model.state.recorded_state import RecordedState
-from etcdpilot.observing.certificates.given_certificates import with_given
-from etcdpilot.observing.certificates.trust import with_trust
+from etcdpilot.observing.certificates.given_certificates import with_given, with_trust
 from etcdpilot.pki.authority import make_authority
 from etcdpilot.planning.checks.given import given_refusals, given_warnings
 from tests.support.doubles.simulated_host import SimulatedHost

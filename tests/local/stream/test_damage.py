@@ -18,7 +18,7 @@ from etcdpilot.backups.stream.chains import BrokenChain
 from etcdpilot.backups.stream.mirror import ChainMirror
 from etcdpilot.backups.stream.point_in_time import verified_base
 from etcdpilot.backups.stream.segments import BadSegment, SegmentKeys, packed, parsed
-from etcdpilot.libs.archives.streams import zstd
+from etcdpilot.libs.archives.extractor import zstd
 from etcdpilot.libs.envelope.keys import identities_in, new_identity, public_key_of
 from etcdpilot.model.errors import Refused
 from etcdpilot.model.moments import PastMoment

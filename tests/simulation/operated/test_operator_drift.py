@@ -2,7 +2,7 @@
 
 import pytest
 
-from etcdpilot.kube.errors import KubeForbidden
+from etcdpilot.kube.interface import KubeForbidden
 from etcdpilot.model.plans.runs import Started
 from etcdpilot.model.state.drift import WRITTEN_ANNOTATION
 from etcdpilot.state.runs import RunRecord

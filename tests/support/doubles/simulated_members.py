@@ -21,7 +21,7 @@ from etcdpilot.model.state.membership import Membership
 from etcdpilot.model.state.observation import EtcdObservation, Observation
 from etcdpilot.model.state.recorded_state import LastRun, RecordedState
 from etcdpilot.observing.members.member_status import SILENT
-from etcdpilot.observing.members.membership import first_inquiry, membership
+from etcdpilot.observing.members.signs import first_inquiry, membership
 from etcdpilot.platforms.member_files import all_files
 from etcdpilot.workflows.change.planning_input import listed_member_ids
 from tests.support.doubles.simulated_host import SimulatedHost, environment_of

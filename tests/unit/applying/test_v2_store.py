@@ -11,7 +11,7 @@ import pytest
 
 from etcdpilot.applying.v2_data import drop_v2_store
 from etcdpilot.backups.export_lines import read_line
-from etcdpilot.backups.v2_exports import export_bytes, lines_of_v2, nodes_of
+from etcdpilot.backups.v2_keys import export_bytes, lines_of_v2, nodes_of
 from etcdpilot.hosts.data_directory.v2_store import hidden_keys
 from etcdpilot.model.errors import ClusterFailed
 from etcdpilot.model.etcd.v2_api import V2Content, V2Logins, V2Node

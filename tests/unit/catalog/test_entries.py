@@ -7,16 +7,16 @@ from graphlib import TopologicalSorter
 
 import pytest
 
-from etcdpilot.catalog.entry import (
+from etcdpilot.catalog.fitted_advice import programs
+from etcdpilot.catalog.lookup import (
     FILES,
     NEIGHBOURS,
     MessageKind,
     all_entries,
     entries,
     read_entries,
+    recognise,
 )
-from etcdpilot.catalog.fitted_advice import programs
-from etcdpilot.catalog.lookup import recognise
 from etcdpilot.libs.log_formats import Envelope, parse_record
 from etcdpilot.model.advice import Remedy
 from etcdpilot.model.etcd.etcd_options import option

@@ -7,13 +7,12 @@ import click
 import pytest
 from click.testing import CliRunner
 
+from etcdpilot.cli.journal import journal_lines
 from etcdpilot.cli.main import main
-from etcdpilot.console.results.journal import journal_lines
 from etcdpilot.console.text import columns
 from etcdpilot.model.etcd.answers import Header, TxnResult
-from etcdpilot.observing.starts.log_lines import lines_in
 from etcdpilot.state.journal import JournalEntry
-from etcdpilot.workflows.doctor.logs import entries_since
+from etcdpilot.workflows.doctor.logs import entries_since, lines_in
 
 
 @pytest.mark.parametrize(("command", "advised"), [("up", "member start"), ("down", "member stop")])

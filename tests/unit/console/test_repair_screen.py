@@ -13,8 +13,7 @@ from etcdpilot.console.losses import copies_text
 from etcdpilot.console.recovery.copy_table import USED, CopyRow, CopyTable
 from etcdpilot.console.recovery.restores import RestoreOutcome
 from etcdpilot.console.repair.heartbeat import StatusLine
-from etcdpilot.console.repair.screen import RepairScreen
-from etcdpilot.console.repair.steps import StepCounter
+from etcdpilot.console.repair.screen import RepairScreen, StepCounter
 from etcdpilot.console.repair.terminal import RepairTerminal
 from etcdpilot.console.selecting.invocation import Invocation
 from etcdpilot.model.advice import Remedy

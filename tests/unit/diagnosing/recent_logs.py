@@ -3,7 +3,7 @@
 import json
 from datetime import timedelta
 
-from etcdpilot.model.reports.log_events import RecentLog
+from etcdpilot.model.reports.logs import RecentLog
 from etcdpilot.observing.starts.recent_logs import events_in
 from tests.unit.doctor_evidence import NOW
 

@@ -5,7 +5,7 @@ from copy import deepcopy, replace
 
 import pytest
 
-from etcdpilot.catalog.entry import entries
+from etcdpilot.catalog.lookup import entries
 from etcdpilot.diagnosing.rules import diagnose
 from etcdpilot.model.advice import (
     UNSELECTED,

@@ -9,11 +9,10 @@ import pytest
 from etcdpilot.drivers import log_readers
 from etcdpilot.drivers.log_readers import ContainerLog, HostLog
 from etcdpilot.hosts.foreign.this_machine import LocalMachine
-from etcdpilot.kube.errors import KubeRejected
+from etcdpilot.kube.interface import KubeRejected
 from etcdpilot.model.errors import SpecError
 from etcdpilot.model.state.installed import LogSource
-from etcdpilot.observing.starts.log_lines import line_of
-from etcdpilot.workflows.doctor.logs import follow, installed_reader, tail_of
+from etcdpilot.workflows.doctor.logs import follow, installed_reader, line_of, tail_of
 
 
 @pytest.fixture(autouse=True)

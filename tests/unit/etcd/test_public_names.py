@@ -67,7 +67,7 @@ def test_an_import_that_people_guess_works(line: str) -> None:
         ("from etcdpilot import Etcd", "from etcdpilot import Client"),
         ("from etcdpilot.etcd.api.watch import Watch", "client.watch(KEY)"),
         ("from etcdpilot.etcd.api.watch import watch", "client.watch(KEY)"),
-        ("from etcdpilot.etcd.api.keep_alive import keep_alive", "client.leases.keep(SECONDS)"),
+        ("from etcdpilot.etcd.api.leases import keep_alive", "client.leases.keep(SECONDS)"),
         ("from etcdpilot.testing import etcd_cluster", "def test_something(etcd_cluster)"),
     ],
 )

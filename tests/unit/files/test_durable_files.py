@@ -30,7 +30,7 @@ TEMPORARY_FILES_CACHES_AND_LOCKS = (
     "hosts/data_directory/data_download.py",
     "hosts/data_directory/data_mirror.py",
     "hosts/data_directory/local_copy.py",
-    "hosts/port_reservations.py",
+    "clusterfile/local_cluster.py",
     "hosts/setup/stand_in.py",
     "libs/archives/",
     "releases/",

@@ -34,7 +34,7 @@ NOT_OF_USERS = (
     "hosts/",
     "libs/",
     "releases/",
-    "catalog/entry.py",
+    "catalog/lookup.py",
     "cli/pki/request.py",
     "clusterfile/cache.py",
     "etcd/transport/tls_context.py",

@@ -20,8 +20,7 @@ from etcdpilot.model.state.observation import EtcdObservation, LoginRefused
 from etcdpilot.model.state.recorded_state import RecordedState
 from etcdpilot.model.steps.member_steps import AddLearner, RemoveMember
 from etcdpilot.model.unreachable import NoAnswer
-from etcdpilot.observing.members.membership import first_inquiry
-from etcdpilot.observing.members.signs import with_own_signs, with_reports
+from etcdpilot.observing.members.signs import first_inquiry, with_own_signs, with_reports
 from etcdpilot.planning.checks.proof import step_quorum_refusal
 from tests.unit.doctor_evidence import cluster_evidence
 

@@ -5,8 +5,7 @@ from etcdpilot.libs.wal.summary import EntryMark
 from etcdpilot.model.reports.copies import CopyKind
 from etcdpilot.model.reports.raft_logs import RaftLog, Relation
 from etcdpilot.model.reports.sources import best_source, rivals_of, stored_losses
-from etcdpilot.model.state.old_logs import LogEnd
-from etcdpilot.model.state.restore_record import RestoreSource
+from etcdpilot.model.state.restore_record import LogEnd, RestoreSource
 from tests.unit.data_copies import changed, copies_of, salvaged
 
 

@@ -9,7 +9,7 @@ import pytest
 
 from etcdpilot.model.knowledge import Known, Unknown
 from etcdpilot.model.reports.evidence import MemberMetrics
-from etcdpilot.observing.members import heartbeats
+from etcdpilot.observing.members import silent_members
 
 SILENT = "c"
 
@@ -20,8 +20,8 @@ def page(*, leads, lists):
 
 @pytest.fixture
 def is_unheard(monkeypatch):
-    monkeypatch.setattr(heartbeats, "PAUSES", (0, 0))
-    monkeypatch.setattr(heartbeats, "read_a_key", AsyncMock())
+    monkeypatch.setattr(silent_members, "PAUSES", (0, 0))
+    monkeypatch.setattr(silent_members, "read_a_key", AsyncMock())
 
     def listen(pages, *, heard_by="", mute=""):
         received = count(1)
@@ -32,8 +32,8 @@ def is_unheard(monkeypatch):
             size = next(received) if member == heard_by else 0
             return Known(replace(pages[member], received=((SILENT, size),)))
 
-        monkeypatch.setattr(heartbeats, "metrics_at", metrics_at)
-        return SILENT in asyncio.run(heartbeats.unheard([SILENT], pages, Mock(distance=0)))
+        monkeypatch.setattr(silent_members, "metrics_at", metrics_at)
+        return SILENT in asyncio.run(silent_members.unheard([SILENT], pages, Mock(distance=0)))
 
     return listen
 

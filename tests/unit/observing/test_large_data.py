@@ -27,12 +27,11 @@ from etcdpilot.libs.snapshot.mvcc import live_names, records
 from etcdpilot.libs.snapshot.samples import last_puts
 from etcdpilot.libs.snapshot.writer import write_snapshot
 from etcdpilot.libs.wal.frames import intact_records
-from etcdpilot.libs.wal.segment import SegmentPieces, WalSegment
+from etcdpilot.libs.wal.summary import SegmentPieces, WalSegment
 from etcdpilot.model.errors import Refused
 from etcdpilot.model.etcd.revisions import RevisionFloor
 from etcdpilot.model.reports import progress
-from etcdpilot.model.state.old_logs import LogEnd
-from etcdpilot.model.state.restore_record import Programs
+from etcdpilot.model.state.restore_record import LogEnd, Programs
 from etcdpilot.observing.restore_source import Terms, require_unchanged, verify_source_blocking
 from etcdpilot.observing.starts import data_copies, data_damage
 from tests.unit.libs.wal_records import commit, entries, entry, file_of

@@ -7,7 +7,7 @@ from types import SimpleNamespace
 import pytest
 
 from etcdpilot.applying import chart_migration
-from etcdpilot.kube.errors import KubeForbidden
+from etcdpilot.kube.interface import KubeForbidden
 from etcdpilot.model.errors import HostFailed
 from etcdpilot.model.state.old_chart import KEEP_NAMES
 from etcdpilot.model.steps.adoption_steps import TryAlias

@@ -16,8 +16,7 @@ from etcdpilot.model.steps.consumer_steps import PauseFailover, ResumeFailover, 
 from etcdpilot.model.steps.member_steps import PromoteLearner, RemoveMember
 from etcdpilot.model.steps.steps import RestartMember, StopAndDisable
 from etcdpilot.planning.commands.apply import plan
-from etcdpilot.planning.commands.down import stop_plan
-from etcdpilot.planning.commands.restart import restart_plan
+from etcdpilot.planning.commands.restart import restart_plan, stop_plan
 from etcdpilot.planning.commands.rotation import due_renewals_plan
 from etcdpilot.planning.commands.up import start_plan
 from etcdpilot.planning.converge.consumer_needs import settings_now

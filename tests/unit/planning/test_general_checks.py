@@ -20,10 +20,8 @@ from etcdpilot.model.steps.step_facts import HasReason
 from etcdpilot.model.steps.steps import FreeHosts, RestartMember, Step
 from etcdpilot.planning.checks.general_checks import CHECKS, PREMISES, CheckName, plan_of
 from etcdpilot.planning.commands.apply import plan
-from etcdpilot.planning.commands.down import stop_plan
-from etcdpilot.planning.commands.move_leader import move_leader_plan
 from etcdpilot.planning.commands.rescue import rescue_plan
-from etcdpilot.planning.commands.restart import restart_plan
+from etcdpilot.planning.commands.restart import move_leader_plan, restart_plan, stop_plan
 from etcdpilot.planning.commands.restore import restore_plan
 from etcdpilot.planning.commands.rotation import due_renewals_plan, renewal_plan, rotation_plan
 from etcdpilot.planning.commands.space import Worth, defrag_plan, nospace_plan

@@ -24,8 +24,7 @@ from etcdpilot.model.spec.cluster import HostKind
 from etcdpilot.model.state.observation import DataObservation, InstalledEtcd, Observation, Process
 from etcdpilot.model.steps.steps import RenameData
 from etcdpilot.planning.commands.apply import plan
-from etcdpilot.planning.commands.down import stop_plan
-from etcdpilot.planning.commands.restart import restart_plan
+from etcdpilot.planning.commands.restart import restart_plan, stop_plan
 from etcdpilot.planning.converge.destroy import destroy_plan
 from etcdpilot.platforms.registry import platform_of
 from etcdpilot.state.records import KEPT_DATA

@@ -9,8 +9,7 @@ from etcdpilot.model.next_step import Topic
 from etcdpilot.model.reports.clearance import PlannedLoss, open_topic
 from etcdpilot.model.reports.copies import CopyKind
 from etcdpilot.model.reports.raft_logs import RaftLog, Relation
-from etcdpilot.model.state.old_logs import LogEnd
-from etcdpilot.model.state.restore_record import RestoreSource
+from etcdpilot.model.state.restore_record import LogEnd, RestoreSource
 from etcdpilot.planning.repair.source import SourceCandidates, SourceWish, choose
 from tests.unit.data_copies import changed, copies_of, salvaged
 from tests.unit.tables import cases

@@ -13,8 +13,8 @@ from pathlib import Path
 import click
 
 import etcdpilot
-from etcdpilot.catalog.entry import all_entries
 from etcdpilot.catalog.fitted_advice import programs
+from etcdpilot.catalog.lookup import all_entries
 from etcdpilot.cli.main import main
 from etcdpilot.model.advice import Command, Remedy, ShellSyntax
 from etcdpilot.model.codes.codes import EXPLANATIONS
@@ -91,7 +91,7 @@ def suggested() -> dict[Command, str]:
     for path, module in modules().items():
         if "Command" not in {each.name for each in ast.walk(module) if isinstance(each, ast.alias)}:
             continue
-        if str(path).endswith("catalog/entry.py"):  # its commands are data, and follow below
+        if str(path).endswith("catalog/lookup.py"):  # its commands are data, and follow below
             continue
         for scope in module.body:
             calls = [each for each in ast.walk(scope) if isinstance(each, ast.Call)]

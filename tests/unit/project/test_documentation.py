@@ -21,8 +21,8 @@ from docs.generate.message_reference import codes_page, listed, wording_of
 from docs.generate.reference import PAGE_WRITERS, write_reference
 from docs.generate.texts import EXIT_CODES, VARIABLES
 from etcdpilot import SyncClient
-from etcdpilot.catalog.entry import MessageKind
 from etcdpilot.catalog.log_summary import LogSummary
+from etcdpilot.catalog.lookup import MessageKind
 from etcdpilot.clusterfile.load import load
 from etcdpilot.clusterfile.resource import file_text
 from etcdpilot.clusterfile.schema_document import json_schema

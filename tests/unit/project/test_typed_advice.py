@@ -8,8 +8,8 @@ from collections.abc import Iterator
 
 import pytest
 
-from etcdpilot.catalog.entry import all_entries
 from etcdpilot.catalog.fitted_advice import programs
+from etcdpilot.catalog.lookup import all_entries
 from etcdpilot.model.advice import Remedy
 from tests.unit.project.command_parser import modules
 

@@ -29,7 +29,7 @@ from etcdpilot.model.spec.certificates import AuthoritySpec, CertificateSpec
 from etcdpilot.model.spec.cluster import Adopted, ClusterSpec
 from etcdpilot.model.spec.issuers import installed_issuer
 from etcdpilot.model.spec.logins import HostArgument
-from etcdpilot.model.state.found import AdoptedCluster
+from etcdpilot.model.state.adoptable import AdoptedCluster
 from etcdpilot.model.state.installed import InstalledMember
 from etcdpilot.model.state.membership import Membership, MemberState
 from etcdpilot.model.state.observation import (
@@ -55,9 +55,8 @@ from etcdpilot.observing.installed.adoptable_members import for_adoption, member
 from etcdpilot.pki.authority import issue, make_authority
 from etcdpilot.planning.checks.adopted import comparable
 from etcdpilot.planning.commands.apply import plan
-from etcdpilot.planning.commands.down import stop_plan
 from etcdpilot.planning.commands.rescue import rescue_plan
-from etcdpilot.planning.commands.restart import restart_plan
+from etcdpilot.planning.commands.restart import restart_plan, stop_plan
 from etcdpilot.planning.commands.rotation import renewal_plan, rotation_plan
 from etcdpilot.planning.converge.destroy import destroy_plan
 from etcdpilot.rendering.options import initial_cluster, member_options

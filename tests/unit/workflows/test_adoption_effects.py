@@ -9,7 +9,7 @@ from etcdpilot.clusterfile.edit import add_member
 from etcdpilot.clusterfile.load import load
 from etcdpilot.model.spec.certificates import AuthoritySpec, CertificateSpec, Purpose
 from etcdpilot.model.spec.logins import HostArgument
-from etcdpilot.model.state.found import AdoptedCluster
+from etcdpilot.model.state.adoptable import AdoptedCluster
 from etcdpilot.model.state.used_certificates import UsedCertificate
 from etcdpilot.observing.installed.dated_certificates import certificates_in
 from etcdpilot.pki.authority import issue, make_authority

@@ -9,6 +9,7 @@ from types import SimpleNamespace
 import pytest
 
 from etcdpilot.console.results import external_members
+from etcdpilot.console.results.external_members import Newcomer, start_instructions
 from etcdpilot.model.advice import Command
 from etcdpilot.model.errors import HostFailed, Refused, SpecError
 from etcdpilot.model.etcd.answers import Header, MemberEntry, MemberStatus
@@ -21,7 +22,7 @@ from etcdpilot.model.spec.managers import Kubeadm, Manager
 from etcdpilot.model.state.membership import Membership, MemberState
 from etcdpilot.model.state.observation import EtcdObservation, Observation
 from etcdpilot.model.state.recorded_state import RecordedState
-from etcdpilot.observing.members.membership import membership
+from etcdpilot.observing.members.signs import membership
 from etcdpilot.planning.commands.external_members import (
     join_plan,
     leave_plan,
@@ -31,7 +32,6 @@ from etcdpilot.planning.commands.external_members import (
     with_newcomer,
 )
 from etcdpilot.planning.commands.space import ill_health
-from etcdpilot.rendering.join_instructions import Newcomer, start_instructions
 from etcdpilot.state.records import Identity
 from etcdpilot.workflows.members.external_members import leave, substitute
 

@@ -16,8 +16,14 @@ import pytest
 
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import Refused, SpecError
-from etcdpilot.model.reports.maintenance import Outcome, Task, TaskResult, Trouble, UpkeepRecord
-from etcdpilot.model.reports.problems import ProblemList
+from etcdpilot.model.reports.maintenance import (
+    Outcome,
+    ProblemList,
+    Task,
+    TaskResult,
+    Trouble,
+    UpkeepRecord,
+)
 from etcdpilot.model.selection import Selection
 from etcdpilot.model.spec.upkeep_policy import (
     Action,
@@ -29,7 +35,7 @@ from etcdpilot.model.spec.upkeep_policy import (
     SentNotices,
     UpkeepPolicy,
 )
-from etcdpilot.planning.commands.notices import new_notices
+from etcdpilot.planning.commands.maintenance import new_notices
 from etcdpilot.state.directory import StateFolder
 from etcdpilot.state.upkeep import NOTICES, TASKS
 from etcdpilot.workflows.upkeep.maintenance import result_of

@@ -9,16 +9,17 @@ from etcdpilot.model.findings import Finding, Severity
 from etcdpilot.model.json_values import from_json, to_json
 from etcdpilot.model.reports.maintenance import (
     NOTHING_CHECKED,
+    AcceptedWarning,
     Outcome,
+    ProblemList,
     SkippedCheck,
     Task,
     TaskResult,
     Trouble,
     UpkeepRecord,
 )
-from etcdpilot.model.reports.problems import AcceptedWarning, ProblemList
 from etcdpilot.model.spec.upkeep_policy import Action, AutomaticChange, Proposal, SentNotices
-from etcdpilot.planning.commands.notices import KEPT_WORDINGS, new_notices, still_known
+from etcdpilot.planning.commands.maintenance import KEPT_WORDINGS, new_notices, still_known
 from etcdpilot.state.migrate import UPKEEP, present_note
 from etcdpilot.state.store import RecordPlaces
 

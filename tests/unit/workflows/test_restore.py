@@ -38,8 +38,8 @@ from etcdpilot.model.spec.cluster import ClusterSpec
 from etcdpilot.model.staged_data import NewMemberData
 from etcdpilot.model.state.membership import MemberState
 from etcdpilot.model.state.observation import ReturnedMember
-from etcdpilot.model.state.old_logs import LogEnd
 from etcdpilot.model.state.restore_record import (
+    LogEnd,
     Programs,
     ReplacedCluster,
     RestoreSource,

@@ -5,7 +5,7 @@ from etcdpilot.libs.salvage.results import DamageKind, DataDamage, Salvage, Unsa
 from etcdpilot.libs.snapshot.bbolt import BoltFile
 from etcdpilot.libs.snapshot.mvcc import live_count, read_revisions
 from etcdpilot.libs.snapshot.tables import read_progress, read_tables
-from etcdpilot.model.state.old_logs import LogEnd
+from etcdpilot.model.state.restore_record import LogEnd
 from lab.generators.simulate.world.database import sealed
 
 DAMAGED = "0000000000000000-0000000000000000.snap"  # an empty file beside the copy of a database

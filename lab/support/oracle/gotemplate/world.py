@@ -12,13 +12,14 @@ from etcdpilot.features.confd.templates.functions import confd_functions
 from etcdpilot.features.confd.templates.gotime import format_time
 from etcdpilot.features.confd.templates.tree import KeyTree, glob
 from etcdpilot.features.confd.templates.world import TemplateEnvironment
-from etcdpilot.libs.gotemplate import FunctionError, function
-from etcdpilot.libs.gotemplate import kinds as k
+from etcdpilot.libs.gotemplate import FunctionError, function, values
 from etcdpilot.libs.gotemplate.fmt import sprint
 from etcdpilot.libs.gotemplate.functions import parse_type
-from etcdpilot.libs.gotemplate.kinds import Func, GoType, Kind, struct_type
 from etcdpilot.libs.gotemplate.values import (
+    Func,
     GoStruct,
+    GoType,
+    Kind,
     Mapped,
     Pointer,
     Sequenced,
@@ -26,6 +27,7 @@ from etcdpilot.libs.gotemplate.values import (
     Value,
     from_bytes,
     made,
+    struct_type,
     to_bytes,
     wrapped,
     zero,
@@ -36,8 +38,8 @@ LEVEL = GoType(
     methods={"String": Func((), lambda level: f"level-{level.value}")},
 )  # fmt: skip
 LABEL = GoType("main.Label", Kind.STRING, named=True)
-LABELS = GoType("main.Labels", Kind.SLICE, named=True, elem=k.STRING)
-KVPAIR = struct_type("main.KVPair", (("Key", k.STRING), ("Value", k.STRING)))
+LABELS = GoType("main.Labels", Kind.SLICE, named=True, elem=values.STRING)
+KVPAIR = struct_type("main.KVPair", (("Key", values.STRING), ("Value", values.STRING)))
 
 
 def _broken(_: Value) -> str:
@@ -50,15 +52,16 @@ def _greet(host: GoStruct, word: str, times: int) -> str:
 
 _HOST_METHODS = {
     "Address": Func((), lambda host: f"{host.values[0]}:{host.values[1]}"),
-    "Greet": Func((k.STRING, k.INT), _greet),
+    "Greet": Func((values.STRING, values.INT), _greet),
     "Broken": Func((), _broken),
-    "All": Func((k.ANY,), lambda host, *values: sprint(values), variadic=True),
+    "All": Func((values.ANY,), lambda host, *values: sprint(values), variadic=True),
 }
 HOST = struct_type(
     "main.Host",
     (
-        ("Name", k.STRING), ("Port", k.INT), ("Weight", k.FLOAT64), ("Up", k.BOOL), ("Tags", parse_type("[]string")),
-        ("Meta", parse_type("map[string]any")), ("Any", k.ANY), ("Level", LEVEL),
+        ("Name", values.STRING), ("Port", values.INT), ("Weight", values.FLOAT64),
+        ("Up", values.BOOL), ("Tags", parse_type("[]string")),
+        ("Meta", parse_type("map[string]any")), ("Any", values.ANY), ("Level", LEVEL),
     ),
     _HOST_METHODS,
 )  # fmt: skip
@@ -69,12 +72,12 @@ def type_named(text: str) -> GoType:
     if text in _NAMED:
         return _NAMED[text]
     if text.startswith("[]"):
-        return k.slice_of(type_named(text[2:]))
+        return values.slice_of(type_named(text[2:]))
     if text.startswith("*"):
         return GoType(f"*{type_named(text[1:]).text}", Kind.POINTER, elem=type_named(text[1:]))
     if text.startswith("map["):
         key, _, elem = text[4:].partition("]")
-        return k.map_of(type_named(key), type_named(elem))
+        return values.map_of(type_named(key), type_named(elem))
     return parse_type(text)
 
 
@@ -195,7 +198,7 @@ FUNCTIONS: dict[str, Func] = {
     "decode64": _CONFD["base64Decode"],
     "match": function("string, string", _match),
     "moment": function("int, int, int, string", _moment),
-    "add": function("int, int", lambda a, b: wrapped(k.INT, a + b)),
+    "add": function("int, int", lambda a, b: wrapped(values.INT, a + b)),
     "up": _CONFD["toUpper"],
     "joined": function("[]string, string", lambda items, by: by.join(items.items)),
     "fail": function("string", _fail),

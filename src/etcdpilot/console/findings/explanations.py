@@ -7,9 +7,9 @@ from typing import Any
 
 import click
 
-from etcdpilot.catalog.entry import MessageKind, all_entries
 from etcdpilot.catalog.fitted_advice import LoggingProgram, program_of, right_value
 from etcdpilot.catalog.log_summary import COMMON_CURES, LogSummary, safe_line
+from etcdpilot.catalog.lookup import MessageKind, all_entries
 from etcdpilot.catalog.tally import MessageTally, RefusedCaller
 from etcdpilot.console.advice import shown
 from etcdpilot.console.text import columns, terminal_width, wrapped

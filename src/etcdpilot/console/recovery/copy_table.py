@@ -12,7 +12,7 @@ from etcdpilot.model.reports.survivors import has_majority, loses_least, losses
 from etcdpilot.model.units import plural
 
 if TYPE_CHECKING:
-    from etcdpilot.model.state.old_logs import LogEnd
+    from etcdpilot.model.state.restore_record import LogEnd
     from etcdpilot.workflows.backup.source_choice import ChosenSource
 
 USED = "used"

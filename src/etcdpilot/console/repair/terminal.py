@@ -22,8 +22,7 @@ from etcdpilot.console.recovery.backup_stores import Finder
 from etcdpilot.console.recovery.copy_table import copy_table
 from etcdpilot.console.recovery.restores import RestoreOutcome, after_text, restore_outcome
 from etcdpilot.console.repair import report as reports
-from etcdpilot.console.repair.screen import RepairScreen
-from etcdpilot.console.repair.steps import PlanPrinter
+from etcdpilot.console.repair.screen import PlanPrinter, RepairScreen
 from etcdpilot.console.selecting import endpoints
 from etcdpilot.console.selecting.invocation import Invocation
 from etcdpilot.console.text import indented, wrapped

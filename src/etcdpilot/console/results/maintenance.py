@@ -15,14 +15,15 @@ from etcdpilot.model.code_names import KEYS_DELETED
 from etcdpilot.model.reports.health_answers import Health
 from etcdpilot.model.reports.maintenance import (
     EVERY_RUN,
+    AcceptedWarning,
     OpenProblem,
     Outcome,
+    ProblemList,
     Task,
     TaskResult,
     Trouble,
     UpkeepRecord,
 )
-from etcdpilot.model.reports.problems import AcceptedWarning, ProblemList
 from etcdpilot.model.selection import Selection
 from etcdpilot.model.spec.upkeep_policy import Proposal
 from etcdpilot.model.units import plural, roughly, time_text

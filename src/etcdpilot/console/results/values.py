@@ -8,7 +8,7 @@ from collections.abc import Iterator
 from etcdpilot.console.text import clean
 from etcdpilot.libs.key_value import KeyValue
 from etcdpilot.libs.kubernetes import KubernetesObject, read_stored, without_secrets
-from etcdpilot.libs.kubernetes.secrets import is_secret
+from etcdpilot.libs.kubernetes.stored import is_secret
 from etcdpilot.model.units import size
 
 HIDDEN = "a Secret: --secrets shows it"

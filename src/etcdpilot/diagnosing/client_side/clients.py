@@ -60,7 +60,7 @@ def refused_requests(evidence: ClusterEvidence) -> Iterator[Finding]:
 
 
 def explain_refusal(code: str, method: str, evidence: ClusterEvidence) -> tuple[str, Remedy]:
-    from etcdpilot.catalog.entry import entries  # a healthy cluster does not need it
+    from etcdpilot.catalog.lookup import entries  # a healthy cluster does not need it
 
     if code == DENIED:
         command = Command.shell("etcdctl user get USER --detail")

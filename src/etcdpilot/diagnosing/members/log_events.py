@@ -31,7 +31,7 @@ from etcdpilot.model.code_names import (
 from etcdpilot.model.etcd.peer_urls import urls_in
 from etcdpilot.model.findings import Finding, HealthQuestion, Severity
 from etcdpilot.model.reports.evidence import ClusterEvidence
-from etcdpilot.model.reports.log_events import LogEvent
+from etcdpilot.model.reports.logs import LogEvent
 from etcdpilot.model.sentences import listed
 from etcdpilot.model.units import plural, time_text
 

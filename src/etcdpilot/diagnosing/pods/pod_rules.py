@@ -2,18 +2,14 @@
 
 from __future__ import annotations
 
-__lazy_modules__ = ["etcdpilot.platforms.registry"]  # `status` does not run this rule
-
-from collections.abc import Iterable, Iterator
-from copy import replace
+from collections.abc import Iterable
 from typing import TYPE_CHECKING
 
-from etcdpilot.model.advice import Advice, Command, Remedy
+from etcdpilot.model.advice import Advice
 from etcdpilot.model.code_names import EPHEMERAL_DATA, FULL_STOP_UNSAFE
-from etcdpilot.model.findings import Finding, HealthQuestion
+from etcdpilot.model.findings import Finding
 from etcdpilot.model.reports.evidence import ClusterEvidence
 from etcdpilot.model.reports.health_answers import HealthAnswer
-from etcdpilot.platforms.registry import platform_of
 
 if TYPE_CHECKING:
     from etcdpilot.model.reports.judged_advice import AdvisedCluster
@@ -26,9 +22,8 @@ def with_pod_findings(findings: list[Finding], evidence: ClusterEvidence) -> lis
     """Put the faults of pods before their consequences, and append the risks."""
     if evidence.pods is None:
         return findings
-    from etcdpilot.diagnosing.pods.pod_claims import with_claims
     from etcdpilot.diagnosing.pods.pod_faults import with_pod_faults
-    from etcdpilot.diagnosing.pods.pod_risks import pod_risks, with_unready_pods
+    from etcdpilot.diagnosing.pods.pod_risks import pod_risks, with_claims, with_unready_pods
 
     explained = with_pod_faults(findings, evidence, evidence.pods)
     explained = with_unready_pods(explained, evidence, evidence.pods)
@@ -48,7 +43,7 @@ def with_pod_volumes(cluster: AdvisedCluster, evidence: ClusterEvidence) -> Advi
     """Add the volumes that advice must spare. `status` knows them only from the manager."""
     if evidence.pods is None and not evidence.manager.owns_members:
         return cluster
-    from etcdpilot.diagnosing.pods.pod_claims import with_volumes_at_risk
+    from etcdpilot.diagnosing.pods.pod_risks import with_volumes_at_risk
 
     return with_volumes_at_risk(cluster, evidence)
 
@@ -76,21 +71,3 @@ def with_pod_claim(of_hosts: HealthAnswer, member: str, evidence: ClusterEvidenc
     if evidence.pods.of(member) is None or member not in evidence.pods.claimed:
         return HealthAnswer.not_checked("no claim with the data directory could be read")
     return HealthAnswer.yes("the data is on claims that are not being deleted")
-
-
-def edited_objects(evidence: ClusterEvidence) -> Iterator[Finding]:
-    """Yield a finding for each object. It is an error only if it cuts off the clients."""
-    if evidence.wanted is None:
-        return
-    platform = platform_of(evidence.wanted)
-    hosts = evidence.reached_hosts.values()
-    for drift in dict.fromkeys(each for host in hosts for each in platform.drift(host)):
-        what, remedy = f"It {drift.predicate}", Remedy("Revert it:", Command("apply"))
-        if drift.may_be_old:
-            remedy = Remedy(platform.way_to_release(drift), "Then:", Command("apply"))
-        if drift.cuts_off_clients:
-            why = "No client reaches the members through this Service."
-            finding = Finding.error("POD-012", drift.reference, what, why, remedy)
-            yield replace(finding, denies=HealthQuestion.CLIENTS)
-        else:
-            yield Finding.warning("POD-012", drift.reference, what, "", remedy)

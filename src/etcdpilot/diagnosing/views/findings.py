@@ -8,7 +8,7 @@ from itertools import product
 from etcdpilot.diagnosing.cluster_state import CLUSTER, is_on, working_names
 from etcdpilot.diagnosing.faults.start_faults import failed_members, running_name, view_of
 from etcdpilot.diagnosing.views import comparisons, whole_files
-from etcdpilot.diagnosing.views.loopback import kept_out_by, loopback_finding
+from etcdpilot.diagnosing.views.comparisons import kept_out_by, loopback_finding
 from etcdpilot.diagnosing.views.member import LISTENING, MemberComparison, Mistake, acquainted
 from etcdpilot.diagnosing.views.next_start import fatal_changes, restart_error, risks_on_host
 from etcdpilot.diagnosing.wording.option_edits import (

@@ -3,15 +3,23 @@
 from __future__ import annotations
 
 import asyncio
+import time
+from contextlib import suppress
+from typing import TYPE_CHECKING, Protocol
 
 import grpc.aio
 
 from etcdpilot.etcd import etcd_pb2 as pb
-from etcdpilot.etcd.api.keep_alive import KeptLease
-from etcdpilot.etcd.errors import Unavailable
+from etcdpilot.etcd.errors import EtcdError, Unavailable
 from etcdpilot.etcd.keys import HasLeaseId, lease_id
-from etcdpilot.etcd.transport.calls import Part
-from etcdpilot.etcd.transport.failures import TryFailed, error_of
+from etcdpilot.etcd.transport.calls import (
+    Calls,
+    Part,
+    cancel_and_wait,
+    finish,
+)
+from etcdpilot.etcd.transport.connections import Connection
+from etcdpilot.etcd.transport.failures import FailureMeaning, TryFailed, classify_failure, error_of
 from etcdpilot.etcd.transport.methods import (
     LEASE_GRANT,
     LEASE_KEEP_ALIVE,
@@ -20,6 +28,116 @@ from etcdpilot.etcd.transport.methods import (
     LEASE_TIME_TO_LIVE,
 )
 from etcdpilot.model.etcd.answers import Lease, LeaseTimeToLive
+
+PAUSE = 0.1
+REVOKE_SECONDS = 2.0
+USED = 0.9  # part of the time to live that is used; the rest is for ending the work
+LOOK_SECONDS = 1.0  # timers stand still while this machine sleeps, so look again this often
+# time.monotonic stands still too. On macOS, CLOCK_MONOTONIC goes on.
+CLOCK = getattr(time, "CLOCK_BOOTTIME", time.CLOCK_MONOTONIC)
+
+
+def now() -> float:
+    """Seconds of a clock that also runs while this machine sleeps."""
+    return time.clock_gettime(CLOCK)
+
+
+class Grants(Protocol):
+    """The methods of `Leases` that a kept lease uses."""
+
+    async def grant(self, ttl: int, *, repeat: bool = False) -> Lease: ...
+    async def revoke(
+        self, lease: int, *, timeout: float | None = None, repeat: bool = False
+    ) -> None: ...
+
+
+class KeptLease:
+    """`id` and `ttl` of the lease, and `lost`: an event that is set before etcd can let it expire.
+
+    The time is counted from when the last answered renewal was *sent*, and ends a tenth early, so
+    that a holder can stop its work before somebody else takes over. The clocks of this machine and
+    of etcd must run at about the same speed, but may show different times.
+    """
+
+    def __init__(self, calls: Calls, leases: Grants, ttl: int) -> None:
+        self._calls, self._leases = calls, leases
+        self.id, self.ttl = 0, ttl
+        self.lost = asyncio.Event()
+        self.deadline = 0.0  # when it is lost unless it is renewed, by now()
+        self._renewing: asyncio.Task[None] | None = None
+
+    @property
+    def over(self) -> bool:
+        """Whether the lease is lost. Correct even if the event loop was too busy to set `lost`."""
+        return self.lost.is_set() or now() >= self.deadline
+
+    async def __aenter__(self) -> KeptLease:
+        sent = now()
+        granted = await self._leases.grant(self.ttl, repeat=True)
+        self.id, self.ttl = granted.id, granted.ttl
+        self.deadline = sent + self.ttl * USED
+        self._renewing = self._calls.spawn(self._renew())
+        return self
+
+    async def __aexit__(self, *_: object) -> None:
+        """Revoke the lease, also if the caller is cancelled meanwhile. If that fails, it
+        expires."""
+        await finish(self._calls.spawn(self._revoke()))
+
+    async def _revoke(self) -> None:
+        await cancel_and_wait(self._renewing)
+        with suppress(EtcdError, RuntimeError):  # RuntimeError: the client was closed first
+            await self._leases.revoke(self.id, timeout=REVOKE_SECONDS, repeat=True)
+
+    async def _renew(self) -> None:
+        """Renew until etcd reports that the lease is gone, or no member answers in time."""
+        renewing = self._calls.spawn(self._renew_until_gone())
+        try:
+            while not renewing.done() and not self.over:
+                rest = self.deadline - now()
+                await asyncio.wait((renewing,), timeout=min(rest, LOOK_SECONDS))
+        finally:
+            self.lost.set()
+            await cancel_and_wait(renewing)
+
+    async def _renew_until_gone(self) -> None:
+        while not await self._renew_at(self._calls.current):
+            await asyncio.sleep(PAUSE)
+
+    async def _renew_at(self, connection: Connection) -> bool:
+        """Renew at this member while it answers. True if the lease is gone."""
+        with suppress(EtcdError, TimeoutError):  # another member may accept the login, or answer
+            try:
+                if await self._renew_on_a_stream(connection):
+                    return True
+            except TryFailed as failed:
+                if classify_failure(failed.failure) is FailureMeaning.LOG_IN:
+                    await self._calls.log_in_again()
+        self._calls.move_on_from(connection)
+        return False
+
+    async def _renew_on_a_stream(self, connection: Connection) -> bool:
+        """True if the lease is gone, and False if the member has closed the stream."""
+        async with self._calls.stream(connection, LEASE_KEEP_ALIVE) as stream:
+            while True:
+                sent = now()
+                async with asyncio.timeout(self.ttl / 4):
+                    await stream.write(pb.LeaseKeepAliveRequest(id=self.id))
+                    answer = await stream.read()
+                if answer is grpc.aio.EOF:
+                    return False
+                if answer.ttl <= 0:
+                    return True
+                self.deadline = sent + answer.ttl * USED
+                await asyncio.sleep(answer.ttl / 3)
+
+
+if not TYPE_CHECKING:
+
+    def __getattr__(name):
+        from etcdpilot.etcd.other_names import no_name
+
+        raise no_name(__name__, name)
 
 
 def one_lease(lease: int | HasLeaseId | None, by_id: int | None) -> int:

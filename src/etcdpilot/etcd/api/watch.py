@@ -24,7 +24,7 @@ import grpc.aio
 from msgspec import Struct
 
 from etcdpilot.etcd import etcd_pb2 as pb
-from etcdpilot.etcd.api.keep_alive import now
+from etcdpilot.etcd.api.leases import now
 from etcdpilot.etcd.api.watch_backlog import WatchBacklog
 from etcdpilot.etcd.api.watch_history import READ_AGAIN, Recheck, WatchedHistory
 from etcdpilot.etcd.endpoints import Endpoint

@@ -17,7 +17,7 @@ from copy import replace
 from msgspec import Struct
 
 from etcdpilot.etcd import etcd_pb2 as pb
-from etcdpilot.etcd.api.keep_alive import now
+from etcdpilot.etcd.api.leases import now
 from etcdpilot.etcd.api.txn import SortBy, set_order
 from etcdpilot.etcd.errors import Compacted, EtcdError, Rejected
 from etcdpilot.etcd.transport.calls import Calls

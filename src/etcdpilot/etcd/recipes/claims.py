@@ -14,7 +14,7 @@ from dataclasses import dataclass, field
 from types import TracebackType
 from typing import TYPE_CHECKING
 
-from etcdpilot.etcd.api.keep_alive import KeptLease, now
+from etcdpilot.etcd.api.leases import KeptLease, now
 from etcdpilot.etcd.api.txn import Get, If, Put, SortBy
 from etcdpilot.etcd.api.watch import after_read
 from etcdpilot.etcd.client import CoreClient

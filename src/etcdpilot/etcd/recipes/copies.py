@@ -8,7 +8,7 @@ import logging
 from collections.abc import AsyncGenerator, ItemsView, Iterator, Mapping, ValuesView
 from contextlib import aclosing
 
-from etcdpilot.etcd.api.keep_alive import now
+from etcdpilot.etcd.api.leases import now
 from etcdpilot.etcd.api.watch import Watcher, after_read
 from etcdpilot.etcd.client import CoreClient
 from etcdpilot.etcd.errors import Denied, EtcdError

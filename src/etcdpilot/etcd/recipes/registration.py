@@ -7,7 +7,7 @@ import logging
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager, suppress
 
-from etcdpilot.etcd.api.keep_alive import KeptLease, now
+from etcdpilot.etcd.api.leases import KeptLease, now
 from etcdpilot.etcd.api.txn import If, Put
 from etcdpilot.etcd.client import CoreClient
 from etcdpilot.etcd.errors import Denied, EtcdError, Unavailable, UnknownOutcome

@@ -9,7 +9,7 @@ from click import get_current_context
 
 from etcdpilot import __version__
 from etcdpilot.console.selecting.cluster_selection import select_cluster
-from etcdpilot.features.confd.values import CommandLine, ConfdSettings
+from etcdpilot.features.confd.settings import CommandLine, ConfdSettings
 from etcdpilot.model.errors import EtcdpilotError, SpecError
 from etcdpilot.state.directory import StateFolder
 from etcdpilot.workflows.context.cluster import need_credentials

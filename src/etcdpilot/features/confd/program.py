@@ -10,9 +10,8 @@ from etcdpilot.etcd.client import CoreClient
 from etcdpilot.etcd.transport.channels import Tls
 from etcdpilot.features.confd.log import ConfdLog
 from etcdpilot.features.confd.loops import Confd, EtcdSource, one_line
-from etcdpilot.features.confd.settings import read_settings
+from etcdpilot.features.confd.settings import CommandLine, ConfdSettings, read_settings
 from etcdpilot.features.confd.templates.world import TemplateEnvironment
-from etcdpilot.features.confd.values import CommandLine, ConfdSettings
 from etcdpilot.files.permissions import require_trusted
 from etcdpilot.files.user_files import read_text
 from etcdpilot.model.errors import EtcdpilotError, SpecError

@@ -24,10 +24,10 @@ from typing import Literal
 from msgspec import Struct
 
 from etcdpilot.features.confd.log import ConfdLog
+from etcdpilot.features.confd.settings import ConfdSettings, Resource
 from etcdpilot.features.confd.templates.functions import confd_functions
 from etcdpilot.features.confd.templates.tree import KeyTree, tree_of
 from etcdpilot.features.confd.templates.world import TemplateEnvironment
-from etcdpilot.features.confd.values import ConfdSettings, Resource
 from etcdpilot.files.environment import user_command_environment
 from etcdpilot.files.file_locks import open_handle
 from etcdpilot.files.permissions import SAFE, find_weakness

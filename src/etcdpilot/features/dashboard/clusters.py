@@ -27,7 +27,7 @@ from etcdpilot.hosts.concurrency import cancel_all
 from etcdpilot.model.errors import EtcdpilotError, HostFailed, SpecError
 from etcdpilot.model.reports.depth import Depth
 from etcdpilot.model.reports.health_answers import Overall
-from etcdpilot.model.reports.problems import ProblemList
+from etcdpilot.model.reports.maintenance import ProblemList
 from etcdpilot.model.selection import Selection
 from etcdpilot.state.directory import StateFolder
 from etcdpilot.state.records import CLIENT_CA, OPERATOR_CERTIFICATE

@@ -3,7 +3,7 @@
 from collections.abc import AsyncIterator
 
 from etcdpilot.backups.export_lines import Line, read_line
-from etcdpilot.backups.v2_exports import below, lines_of_v2, nodes_of
+from etcdpilot.backups.v2_keys import below, lines_of_v2, nodes_of
 from etcdpilot.console.advice import warn
 from etcdpilot.console.selecting.endpoints import opened
 from etcdpilot.etcd.cluster_connection import ClusterConnection

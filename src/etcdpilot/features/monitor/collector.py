@@ -34,7 +34,7 @@ from etcdpilot.model.reports.certificate_rows import CertificateRow
 from etcdpilot.model.reports.depth import Depth
 from etcdpilot.model.reports.diagnosis import Diagnosis
 from etcdpilot.model.reports.histories import digests_in
-from etcdpilot.model.reports.problems import ProblemList
+from etcdpilot.model.reports.maintenance import ProblemList
 from etcdpilot.state.records import LAST_BACKUP
 from etcdpilot.state.upkeep import record_size
 from etcdpilot.workflows.context.cluster import Cluster

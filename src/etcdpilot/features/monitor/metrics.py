@@ -14,7 +14,7 @@ from etcdpilot.model.codes.codes import EXPLANATIONS
 from etcdpilot.model.etcd.answers import AlarmType
 from etcdpilot.model.findings import Severity
 from etcdpilot.model.reports.evidence import active_alarms
-from etcdpilot.model.reports.problems import ProblemList
+from etcdpilot.model.reports.maintenance import ProblemList
 from etcdpilot.model.sentences import clean
 
 if TYPE_CHECKING:

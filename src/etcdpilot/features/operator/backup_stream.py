@@ -13,8 +13,7 @@ from etcdpilot.features.operator.file_confinement import confine
 from etcdpilot.features.operator.log import log
 from etcdpilot.kube import api_factory
 from etcdpilot.kube.client import KubeApi
-from etcdpilot.kube.errors import KubeFailed
-from etcdpilot.kube.interface import KubeObject
+from etcdpilot.kube.interface import KubeFailed, KubeObject
 from etcdpilot.model.errors import EtcdpilotError
 from etcdpilot.model.spec.resources import ResourceName
 from etcdpilot.state.directory import StateFolder

@@ -16,8 +16,7 @@ from etcdpilot.drivers.pod_services import SharedObjects
 from etcdpilot.features.operator.approval import digest_of
 from etcdpilot.features.operator.status_writer import ResourceReport
 from etcdpilot.kube.client import address_of
-from etcdpilot.kube.errors import KubeConflict, KubeForbidden
-from etcdpilot.kube.interface import SERVICE, KubeObject
+from etcdpilot.kube.interface import SERVICE, KubeConflict, KubeForbidden, KubeObject
 from etcdpilot.kube.objects import annotations_of, part
 from etcdpilot.model.state.drift import REVERT, WRITTEN_ANNOTATION, Drift
 from etcdpilot.state.directory import StateFolder

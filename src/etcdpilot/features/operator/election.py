@@ -11,8 +11,7 @@ from dataclasses import dataclass
 from typing import NoReturn
 
 from etcdpilot.kube.client import KubeApi
-from etcdpilot.kube.errors import KubeConflict, KubeFailed, KubeUnreachable
-from etcdpilot.kube.interface import LEASE, KubeObject
+from etcdpilot.kube.interface import LEASE, KubeConflict, KubeFailed, KubeObject, KubeUnreachable
 from etcdpilot.model.errors import LockLost
 from etcdpilot.state.lease import LIFE_SECONDS, identity_in, renewed_spec
 

@@ -9,7 +9,7 @@ from etcdpilot.features.operator.backup_status import write_protection
 from etcdpilot.features.operator.drift import client_endpoints, revert_drift
 from etcdpilot.features.operator.status_writer import ResourceReport
 from etcdpilot.hosts.concurrency import cancel_all
-from etcdpilot.kube.errors import KubeFailed
+from etcdpilot.kube.interface import KubeFailed
 from etcdpilot.model.errors import Busy, EtcdpilotError
 from etcdpilot.observing.clock import SystemClock
 from etcdpilot.state.directory import StateFolder

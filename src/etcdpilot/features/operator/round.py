@@ -48,7 +48,7 @@ from etcdpilot.model.json_values import to_json
 from etcdpilot.model.next_step import Repair
 from etcdpilot.model.plans.plans import Plan
 from etcdpilot.model.repair_picture import Cure
-from etcdpilot.model.reports.problems import ProblemList
+from etcdpilot.model.reports.maintenance import ProblemList
 from etcdpilot.model.reports.status import Status
 from etcdpilot.model.reports.survivors import RECOVER_QUORUM
 from etcdpilot.model.spec.pods import CLUSTER_LABEL

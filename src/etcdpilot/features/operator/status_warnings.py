@@ -13,8 +13,13 @@ from etcdpilot.model.advice import Advice, Command, Remedy
 from etcdpilot.model.code_names import KEYS_DELETED, TWO_SITES_SERVED
 from etcdpilot.model.findings import Severity
 from etcdpilot.model.reports.backups import FORK_ADVICE, Backups
-from etcdpilot.model.reports.maintenance import Trouble, UpkeepRecord
-from etcdpilot.model.reports.problems import AcceptedWarning, ProblemList, is_named
+from etcdpilot.model.reports.maintenance import (
+    AcceptedWarning,
+    ProblemList,
+    Trouble,
+    UpkeepRecord,
+    is_named,
+)
 from etcdpilot.model.spec.cluster import ClusterSpec
 from etcdpilot.model.spec.resources import ACCEPT, ResourceName
 from etcdpilot.state.directory import StateFolder

@@ -24,8 +24,7 @@ from etcdpilot.features.operator.log import log
 from etcdpilot.features.operator.manifests import NAME
 from etcdpilot.features.operator.readiness import readiness
 from etcdpilot.kube.client import KubeApi
-from etcdpilot.kube.errors import KubeFailed
-from etcdpilot.kube.interface import EVENT, KubeObject
+from etcdpilot.kube.interface import EVENT, KubeFailed, KubeObject
 from etcdpilot.model.errors import Busy, ClusterFailed
 from etcdpilot.model.plans.plans import Plan
 from etcdpilot.model.plans.runs import Done, Event, Failed, Planned, Started

@@ -19,8 +19,18 @@ from etcdpilot.features.operator.manifests import lease_name
 from etcdpilot.features.operator.metrics import OperatorMetrics
 from etcdpilot.features.operator.workers import Nursery
 from etcdpilot.kube.client import KubeApi
-from etcdpilot.kube.errors import KubeFailed, KubeForbidden, KubeNotFound
-from etcdpilot.kube.interface import BUDGET, CLAIM, POD, SERVICE, KubeChange, KubeKind, KubeObject
+from etcdpilot.kube.interface import (
+    BUDGET,
+    CLAIM,
+    POD,
+    SERVICE,
+    KubeChange,
+    KubeFailed,
+    KubeForbidden,
+    KubeKind,
+    KubeNotFound,
+    KubeObject,
+)
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import InternalError, SpecError
 from etcdpilot.model.spec.pods import CLUSTER_LABEL, COMPONENT_LABEL

@@ -22,9 +22,8 @@ from etcdpilot.libs.gotemplate.errors import (
 )
 from etcdpilot.libs.gotemplate.executor import Limits, execute
 from etcdpilot.libs.gotemplate.functions import function, functions
-from etcdpilot.libs.gotemplate.kinds import Func
 from etcdpilot.libs.gotemplate.parser import Parsed, parse
-from etcdpilot.libs.gotemplate.values import NO_VALUE, Value, anything, string_map, strings
+from etcdpilot.libs.gotemplate.values import NO_VALUE, Func, Value, anything, string_map, strings
 
 __all__ = [
     "NO_VALUE",

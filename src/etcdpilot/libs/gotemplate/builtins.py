@@ -4,19 +4,22 @@ from collections.abc import Mapping, Sequence
 from typing import NoReturn
 from urllib.parse import quote_plus
 
-from etcdpilot.libs.gotemplate import kinds
+from etcdpilot.libs.gotemplate import values
 from etcdpilot.libs.gotemplate.errors import FunctionError
 from etcdpilot.libs.gotemplate.fmt import sprint, sprintf, sprintln, verb_of
 from etcdpilot.libs.gotemplate.functions import functions
-from etcdpilot.libs.gotemplate.kinds import Func, GoType, Kind, assignable
 from etcdpilot.libs.gotemplate.string_literals import is_escaped_byte
 from etcdpilot.libs.gotemplate.values import (
     NO_VALUE,
     Boxed,
+    Func,
+    GoType,
+    Kind,
     Mapped,
     Sequenced,
     Typed,
     Value,
+    assignable,
     comparable,
     from_bytes,
     indirect,
@@ -57,7 +60,7 @@ def eq(first: Value, *others: Value) -> bool:
 
 def _equal(first: Value, second: Value) -> bool:
     left, right = _basic(first), _basic(second)
-    if {left, right} == kinds.INTEGERS:
+    if {left, right} == values.INTEGERS:
         return bool(plain(first) == plain(second))
     if left is not right:
         if is_nothing(first) or is_nothing(second):
@@ -81,7 +84,7 @@ def lt(first: Value, second: Value) -> bool:
     left, right = _basic(first), _basic(second)
     if left is None or right is None:
         raise FunctionError("invalid type for comparison")
-    if left is not right and {left, right} != kinds.INTEGERS:
+    if left is not right and {left, right} != values.INTEGERS:
         raise _incompatible(first, second)
     if left in (Kind.BOOL, Kind.COMPLEX128):
         raise FunctionError("invalid type for comparison")
@@ -124,12 +127,12 @@ def index(item: Value, *places: Value) -> Value:
 
 def _indexed(item: Value, place: Value) -> Value:
     if isinstance(item, Mapped):
-        key = prepared(place, item.type.key or kinds.STRING)
-        return item.entries.get(key, zero(item.type.elem or kinds.ANY))
+        key = prepared(place, item.type.key or values.STRING)
+        return item.entries.get(key, zero(item.type.elem or values.ANY))
     if isinstance(item, Sequenced):
         return _element(item.items, place, "slice")
     if kind_of(item) is Kind.STRING:
-        return Typed(kinds.UINT8, _element(to_bytes(plain(item)), place, "string"))
+        return Typed(values.UINT8, _element(to_bytes(plain(item)), place, "string"))
     raise FunctionError(f"can't index item of type {type_of(item).text}")
 
 
@@ -144,10 +147,10 @@ def _place(place: Value, capacity: int) -> int:
     """An index as a number. As in Go, the capacity itself is allowed here, and refused later."""
     if is_nothing(place):
         raise FunctionError("cannot index slice/array with nil")
-    of = kinds.ANY if type(place) is Boxed else type_of(place)
-    if of.kind not in kinds.INTEGERS:
+    of = values.ANY if type(place) is Boxed else type_of(place)
+    if of.kind not in values.INTEGERS:
         raise FunctionError(f"cannot index slice/array with type {of.text}")
-    number = wrapped(kinds.INT, plain(place))
+    number = wrapped(values.INT, plain(place))
     if not 0 <= number <= capacity:
         raise FunctionError(f"index out of range: {number}")
     return number
@@ -160,7 +163,7 @@ def prepared(value: Value, wanted: GoType) -> Value:
     of = type_of(value)
     if assignable(of, wanted):
         return value
-    if of.kind in kinds.INTEGERS and wanted.kind in kinds.INTEGERS:
+    if of.kind in values.INTEGERS and wanted.kind in values.INTEGERS:
         return made(wanted, wrapped(wanted, plain(value)))
     raise FunctionError(f"value has type {of.text}; should be {wanted.text}")
 

@@ -13,12 +13,13 @@ from msgspec import Struct
 from etcdpilot.libs.gotemplate.builtins import printable
 from etcdpilot.libs.gotemplate.expressions import Scope
 from etcdpilot.libs.gotemplate.fmt import sprint, verb_of
-from etcdpilot.libs.gotemplate.kinds import INTEGERS, Func
 from etcdpilot.libs.gotemplate.nodes import ActionNode, BranchNode, ListNode, TemplateNode, TextNode
 from etcdpilot.libs.gotemplate.parser import Parsed
 from etcdpilot.libs.gotemplate.string_literals import quote
 from etcdpilot.libs.gotemplate.values import (
+    INTEGERS,
     NO_VALUE,
+    Func,
     Mapped,
     Sequenced,
     Value,

@@ -5,11 +5,10 @@ from dataclasses import dataclass
 from functools import partial
 from typing import NoReturn
 
-from etcdpilot.libs.gotemplate import kinds
+from etcdpilot.libs.gotemplate import values
 from etcdpilot.libs.gotemplate.builtins import BUILTINS
 from etcdpilot.libs.gotemplate.builtins import call as call_value
 from etcdpilot.libs.gotemplate.errors import ExecutionError, FunctionError
-from etcdpilot.libs.gotemplate.kinds import Func, GoType, Kind, assignable
 from etcdpilot.libs.gotemplate.nodes import (
     Anything,
     BoolNode,
@@ -29,10 +28,14 @@ from etcdpilot.libs.gotemplate.string_literals import quote
 from etcdpilot.libs.gotemplate.values import (
     NO_VALUE,
     Boxed,
+    Func,
     GoStruct,
+    GoType,
+    Kind,
     Mapped,
     Pointer,
     Value,
+    assignable,
     held,
     indirect,
     is_nothing,
@@ -131,7 +134,7 @@ class Scope:
                 _, value = self.variable(node.names[0])
                 return self.fields(dot, value, node, node.names[1:], given)
             case ChainNode():
-                receiver = self.operand(dot, kinds.VALUE, node.of)
+                receiver = self.operand(dot, values.VALUE, node.of)
                 return self.fields(dot, receiver, node, node.names, given)
             case _:
                 self.takes_no_arguments(node, given)
@@ -187,7 +190,7 @@ class Scope:
         if receiver is NO_VALUE:
             return NO_VALUE
         is_interface = receiver is None or type(receiver) is Boxed
-        given = (kinds.ANY if is_interface else type_of(receiver)).text
+        given = (values.ANY if is_interface else type_of(receiver)).text
         target = indirect(unheld(receiver))
         if target is None:
             self.fail(f"nil pointer evaluating {given}.{name}")
@@ -206,7 +209,7 @@ class Scope:
                         if has_arguments:
                             self.fail(f"{name} has arguments but cannot be invoked as function")
                         return held(value, of)
-            case Mapped() if target.type.key == kinds.STRING:
+            case Mapped() if target.type.key == values.STRING:
                 if has_arguments:
                     self.fail(f"{name} is not a method but has arguments")
                 value = target.entries.get(name, NO_VALUE)
@@ -244,7 +247,7 @@ class Scope:
     def short_circuit(self, dot: Value, name: str, given: Sequence[Operand], final: Value) -> Value:
         value: Value = NO_VALUE
         for argument in given:
-            value = unheld(self.operand(dot, kinds.VALUE, argument))
+            value = unheld(self.operand(dot, values.VALUE, argument))
             if truth(value) == (name == "or"):
                 return value
         return value if final is _ABSENT else final
@@ -267,34 +270,34 @@ class Scope:
             self.node = node
             return self.constant(wanted, node)
         value = self.evaluate(dot, node, Arguments(), node)
-        return value if wanted is kinds.VALUE else self.checked(unheld(value), wanted)
+        return value if wanted is values.VALUE else self.checked(unheld(value), wanted)
 
     def constant(self, wanted: GoType, node: BoolNode | NilNode | NumberNode | StringNode) -> Value:
         if isinstance(node, NilNode):
-            if wanted.kind not in kinds.NILLABLE:
+            if wanted.kind not in values.NILLABLE:
                 self.fail(f"cannot assign nil to {wanted.text}")
             return zero(wanted)
-        if wanted is kinds.ANY or wanted is kinds.VALUE:
+        if wanted is values.ANY or wanted is values.VALUE:
             return self.literal(None, node)
         name, value = _fitting(wanted, node)
         if not name:
             self.fail(f"can't handle {node} for arg of type {wanted.text}")
         if value is None:
             self.fail(f"expected {name}; found {node}")
-        if wanted.kind in kinds.INTEGERS:
+        if wanted.kind in values.INTEGERS:
             value = wrapped(wanted, value)
         return made(wanted, value)
 
     def checked(self, value: Value, wanted: GoType) -> Value:
         """The value, if it can be passed as the expected type. If necessary, one pointer is
         followed."""
-        if wanted is kinds.VALUE:
+        if wanted is values.VALUE:
             return value
         if value is NO_VALUE:
-            if wanted.kind in kinds.NILLABLE:
+            if wanted.kind in values.NILLABLE:
                 return zero(wanted)
             self.fail(f"invalid value; expected {wanted.text}")
-        of = kinds.ANY if value is None else type_of(value)
+        of = values.ANY if value is None else type_of(value)
         if assignable(of, wanted):
             return value
         if isinstance(value, Pointer) and of.elem is not None and assignable(of.elem, wanted):

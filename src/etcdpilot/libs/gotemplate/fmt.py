@@ -11,8 +11,7 @@ from fractions import Fraction
 from itertools import pairwise
 from typing import Any
 
-from etcdpilot.libs.gotemplate import kinds
-from etcdpilot.libs.gotemplate.kinds import Kind
+from etcdpilot.libs.gotemplate import values
 from etcdpilot.libs.gotemplate.string_literals import (
     REPLACEMENT,
     can_backquote,
@@ -23,6 +22,7 @@ from etcdpilot.libs.gotemplate.string_literals import (
 )
 from etcdpilot.libs.gotemplate.values import (
     GoStruct,
+    Kind,
     Mapped,
     Pointer,
     Sequenced,
@@ -402,7 +402,7 @@ class _FormatReader:
             return None
         value = self.arguments[self.index]
         self.index += 1
-        if kind_of(value) not in kinds.INTEGERS:
+        if kind_of(value) not in values.INTEGERS:
             return None
         number: int = plain(value)
         return number if -_LARGEST <= number <= _LARGEST else None

@@ -2,24 +2,23 @@
 
 from collections.abc import Callable, Mapping
 
-from etcdpilot.libs.gotemplate import kinds
-from etcdpilot.libs.gotemplate.kinds import Func, GoType
-from etcdpilot.libs.gotemplate.values import Value
+from etcdpilot.libs.gotemplate import values
+from etcdpilot.libs.gotemplate.values import Func, GoType, Value
 
 _NAMES: dict[str, GoType] = {
-    **{of.text: of for of in kinds.BASIC},
-    "any": kinds.ANY,
-    "value": kinds.VALUE,
+    **{of.text: of for of in values.BASIC},
+    "any": values.ANY,
+    "value": values.VALUE,
 }
 
 
 def parse_type(text: str) -> GoType:
     """A type by its text: `int`, `[]string`, `map[string]any`; raises KeyError for others."""
     if text.startswith("[]"):
-        return kinds.slice_of(parse_type(text[2:]))
+        return values.slice_of(parse_type(text[2:]))
     if text.startswith("map["):
         key, _, elem = text[4:].partition("]")
-        return kinds.map_of(parse_type(key), parse_type(elem))
+        return values.map_of(parse_type(key), parse_type(elem))
     return _NAMES[text]
 
 

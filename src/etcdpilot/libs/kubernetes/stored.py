@@ -7,8 +7,11 @@ its media type.
 
 from __future__ import annotations
 
+import base64
+import binascii
 import json
 from contextlib import suppress
+from copy import replace
 from typing import TYPE_CHECKING
 
 from msgspec import Struct
@@ -21,6 +24,12 @@ if TYPE_CHECKING:
 
 MAGIC = b"k8s\x00"
 ENCRYPTED = b"k8s:enc:"
+
+HELD = ("data", "stringData")
+SHOWN = ("apiVersion", "kind", "metadata", "type", "immutable")
+# `kubectl apply` leaves the whole Secret here once more.
+APPLIED = "kubectl.kubernetes.io/last-applied-configuration"
+HIDDEN = "hidden"
 
 
 class KubernetesObject(Struct, frozen=True):
@@ -119,3 +128,43 @@ def _object(
 def _text(metadata: object, name: str) -> str:
     found = metadata.get(name) if isinstance(metadata, dict) else None
     return found if isinstance(found, str) else ""
+
+
+def is_secret(found: KubernetesObject) -> bool:
+    return found.kind == "Secret" and found.api_version == "v1"
+
+
+def without_secrets(found: KubernetesObject) -> KubernetesObject:
+    """The object, without the values if it is a Secret."""
+    if not is_secret(found) or found.body is None:
+        return found
+    body = {name: found.body[name] for name in SHOWN if name in found.body}
+    for name in HELD:
+        held = found.body.get(name)
+        if isinstance(held, dict):
+            body[name] = {
+                key: _length(value, encoded=name == "data") for key, value in held.items()
+            }
+    body["metadata"] = _metadata(body.get("metadata"))
+    return replace(found, body=body)
+
+
+def _metadata(metadata: object) -> object:
+    """The metadata. The annotation that contains a copy of the Secret is hidden."""
+    if not isinstance(metadata, dict):
+        return HIDDEN
+    annotations = metadata.get("annotations")
+    known = {name: value for name, value in metadata.items() if not name.startswith("#")}
+    if isinstance(annotations, dict) and APPLIED in annotations:
+        known["annotations"] = annotations | {APPLIED: HIDDEN}
+    return known
+
+
+def _length(value: object, *, encoded: bool) -> str:
+    if not isinstance(value, str):
+        return HIDDEN
+    try:
+        length = len(base64.b64decode(value, validate=True)) if encoded else len(value.encode())
+    except binascii.Error, ValueError:
+        return HIDDEN
+    return f"{HIDDEN}, {length} bytes"

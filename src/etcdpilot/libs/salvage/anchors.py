@@ -30,9 +30,8 @@ from etcdpilot.libs.replay.machine import (
 )
 from etcdpilot.libs.salvage.checked_replay import CheckedReplay, Mismatch
 from etcdpilot.libs.salvage.database import SalvagedState, joined
-from etcdpilot.libs.salvage.gaps import Gap
 from etcdpilot.libs.salvage.history import END, RecordHistory
-from etcdpilot.libs.salvage.records import fingerprint
+from etcdpilot.libs.salvage.records import Gap, fingerprint
 from etcdpilot.libs.snapshot.records import key_value
 from etcdpilot.libs.wal.entries import RaftEntry, WalEntries
 

@@ -19,10 +19,10 @@ from etcdpilot.libs.messages import MESSAGES, Parsed
 from etcdpilot.libs.replay import machine
 from etcdpilot.libs.replay.auth import READ, WRITE, AuthTables, limit_of
 from etcdpilot.libs.replay.keys import EQUAL, TARGETS, direct
+from etcdpilot.libs.salvage.database import INDEX, loose_roots, root_at
 from etcdpilot.libs.salvage.pages import DamagedFile, PlacedLeaf
 from etcdpilot.libs.salvage.records import fingerprint
 from etcdpilot.libs.salvage.results import DamageKind, Salvage
-from etcdpilot.libs.salvage.roots import INDEX, loose_roots, root_at
 from etcdpilot.libs.salvage.scratch import scratch_database
 from etcdpilot.libs.snapshot.bbolt import BoltFile, Corrupt
 from etcdpilot.libs.snapshot.mvcc import KEYS, read_revisions, records

@@ -7,8 +7,8 @@ from etcdpilot.libs.replay.auth import Buckets
 from etcdpilot.libs.replay.keys import Doubt, KeyOutcome
 from etcdpilot.libs.replay.machine import StateMachine, UnsureTables
 from etcdpilot.libs.salvage.database import SalvagedState
-from etcdpilot.libs.salvage.gaps import Certainty, Gap, HistoryView
 from etcdpilot.libs.salvage.history import END, RecordHistory, RecordRow
+from etcdpilot.libs.salvage.records import Certainty, Gap, HistoryView
 from etcdpilot.libs.snapshot.events import record_value
 from etcdpilot.libs.snapshot.records import key_value
 from etcdpilot.libs.varint import signed

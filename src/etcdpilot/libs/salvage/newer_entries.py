@@ -5,9 +5,8 @@ from etcdpilot.libs.replay.machine import UnknownRequest, known_requests
 from etcdpilot.libs.salvage.anchors import unsure_tables
 from etcdpilot.libs.salvage.checked_replay import CheckedReplay
 from etcdpilot.libs.salvage.database import SalvagedState, joined
-from etcdpilot.libs.salvage.gaps import Certainty, Gap
 from etcdpilot.libs.salvage.history import END, Position, RecordHistory
-from etcdpilot.libs.salvage.records import RecordReader
+from etcdpilot.libs.salvage.records import Certainty, Gap, RecordReader
 from etcdpilot.libs.wal.entries import RaftEntry, WalEntries
 
 

@@ -3,9 +3,8 @@
 from etcdpilot.libs.replay.auth import AUTH, AUTH_REVISION, ROLES, ROOT, USERS, AuthTables, Buckets
 from etcdpilot.libs.replay.machine import ALARMS, LEASES, known_requests, lease_key, lease_record
 from etcdpilot.libs.replay.members import CLUSTER, MEMBERS, REMOVED, MemberTables
-from etcdpilot.libs.salvage.database import SalvagedState
+from etcdpilot.libs.salvage.database import INDEX, TERM, SalvagedState
 from etcdpilot.libs.salvage.history import RecordHistory
-from etcdpilot.libs.salvage.roots import INDEX, TERM
 from etcdpilot.libs.snapshot.events import record_name
 from etcdpilot.libs.snapshot.mvcc import FINISHED, META, SCHEDULED
 from etcdpilot.libs.wal.entries import WalEntries

@@ -22,12 +22,12 @@ from etcdpilot.libs.salvage.audit import Audit
 from etcdpilot.libs.salvage.base import BaseSnapshot
 from etcdpilot.libs.salvage.checked_replay import CheckedReplay, Mismatch
 from etcdpilot.libs.salvage.database import DatabaseRemains, SalvagedState, joined
-from etcdpilot.libs.salvage.gaps import Certainty, Gap, lost_revisions
 from etcdpilot.libs.salvage.history import END, RecordHistory
 from etcdpilot.libs.salvage.newer_entries import WalEnding
 from etcdpilot.libs.salvage.other_buckets import finished_tables, restore_leases
 from etcdpilot.libs.salvage.pages import DamagedFile
 from etcdpilot.libs.salvage.places import DataPlaces
+from etcdpilot.libs.salvage.records import Certainty, Gap, lost_revisions
 from etcdpilot.libs.salvage.results import DamageKind, DataDamage, Salvage, Unsalvageable, WalExtent
 from etcdpilot.libs.snapshot.bbolt import BoltFile, Corrupt
 from etcdpilot.libs.snapshot.cluster_identity import is_id_of

@@ -45,7 +45,7 @@ if TYPE_CHECKING:  # `status` imports this too, and has to be quick
     from etcdpilot.model.reports.disk_room import DiskFillers
     from etcdpilot.model.reports.handshakes import Handshake
     from etcdpilot.model.reports.health_answers import Proof
-    from etcdpilot.model.reports.log_events import LogEvent, RecentLog
+    from etcdpilot.model.reports.logs import LogEvent, RecentLog
     from etcdpilot.model.reports.member_blocks import MemberBlock
     from etcdpilot.model.reports.member_snapshots import MemberSnapshots
     from etcdpilot.model.reports.memory_kills import MemoryKills

@@ -5,8 +5,7 @@ from copy import replace
 
 from etcdpilot.model.reports.copies import Copies, DataCopy
 from etcdpilot.model.reports.raft_logs import RaftLog, Relation
-from etcdpilot.model.state.old_logs import LogEnd
-from etcdpilot.model.state.restore_record import GivenUpCopy
+from etcdpilot.model.state.restore_record import GivenUpCopy, LogEnd
 
 
 def given_up_beside(

@@ -6,7 +6,7 @@ from etcdpilot.model.lost_writes import Loss, LossKind, lacking
 from etcdpilot.model.reports.copies import Copies, DataCopy
 from etcdpilot.model.reports.raft_logs import Relation
 from etcdpilot.model.reports.survivors import loses_least, only_seems_ahead
-from etcdpilot.model.state.old_logs import LogEnd
+from etcdpilot.model.state.restore_record import LogEnd
 
 
 def best_source(members: Copies, backups: Iterable[DataCopy] = ()) -> DataCopy | None:

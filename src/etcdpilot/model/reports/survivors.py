@@ -5,7 +5,7 @@ from collections.abc import Collection, Iterable, Iterator, Mapping
 from etcdpilot.model.lost_writes import OPEN_END, Loss, LossKind
 from etcdpilot.model.reports.copies import DataCopy, Salvaged
 from etcdpilot.model.state.member_state import majority
-from etcdpilot.model.state.old_logs import LogEnd
+from etcdpilot.model.state.restore_record import LogEnd
 from etcdpilot.model.units import plural
 
 RECOVERIES = RECOVER_QUORUM, RECOVER_DATA = "recover quorum", "recover data"

@@ -25,6 +25,13 @@ engine_log() {
 """
 TAKEN_PORT = re.compile(r":(\d+)(?: failed: port is already|: bind: address already)")
 
+BITNAMI_SCRIPTS = "bitnami/scripts/etcd/"
+BITNAMI_SIGNS = frozenset({"ETCD_ON_K8S", "BITNAMI_DEBUG"})  # variables of its chart
+# The scripts write the variables into this file, so those count too.
+CONFIG_FILES = ("/opt/bitnami/etcd/conf/etcd.yaml", "/opt/bitnami/etcd/conf/etcd.conf.yml")
+BITNAMI_DATA = "/bitnami/etcd/data"  # they ignore the user's ETCD_DATA_DIR
+BITNAMI_DEFAULTS = {"listen-client-urls": "http://0.0.0.0:2379"}
+
 
 class Storage(Enum):
     VOLUME = "on a volume"  # with a name, or a directory of the host

@@ -8,7 +8,8 @@ from __future__ import annotations
 
 from collections.abc import Collection, Mapping
 from copy import replace
-from typing import TYPE_CHECKING
+from dataclasses import dataclass, field
+from typing import TYPE_CHECKING, Protocol
 
 from msgspec import Struct
 
@@ -20,13 +21,14 @@ from etcdpilot.model.etcd.versions import Version
 from etcdpilot.model.json_values import AwareTime
 from etcdpilot.model.member_refs import MemberName
 from etcdpilot.model.moments import PastMoment
-from etcdpilot.model.spec.users import AuthObservation, AuthSpec
+from etcdpilot.model.sentences import listed, quoted
+from etcdpilot.model.spec.users import AuthObservation, AuthSpec, RoleSpec
 from etcdpilot.model.state.auth_differences import AuthDifferences, auth_differences
-from etcdpilot.model.state.old_logs import OldLogs
-from etcdpilot.model.state.restored_auth import RestoredAuth
 
 if TYPE_CHECKING:
     from etcdpilot.model.spec.consumers import ConsumerSpec
+
+NO_PASSWORD_HASH = ""
 
 V2_IS_MISSING = "A snapshot contains only v3 keys, not those of etcd's v2 API."
 V2_ELSEWHERE = f"Only the backups of {mention('backup save')} and of upkeep have the v2 keys."
@@ -34,6 +36,87 @@ V2_IS_NOT_SAVED = f"{V2_IS_MISSING} This cluster serves that API. {V2_ELSEWHERE}
 
 REGISTRY_PREFIX = b"/registry/"  # begins the keys of an API server
 MiB = 1 << 20
+
+
+# Describes the users and roles with which a restored cluster starts: those of its cluster file.
+#
+# They are written into the snapshot before it is unpacked. So no member ever serves with the
+# authentication of the backup, and no watch can begin that the cluster file would deny.
+
+
+@dataclass(frozen=True, slots=True)
+class RestoredAuth:
+    """Is settled once, so that all members get the same tables, also after an interruption."""
+
+    enabled: bool
+    roles: tuple[RoleSpec, ...]
+    users: tuple[tuple[str, tuple[str, ...]], ...]  # each name with its roles, also root
+    # By user, the bcrypt hash that takes the place of the snapshot's. Dropped at the start.
+    hashes: tuple[tuple[str, str], ...] = field(default=(), repr=False)
+    changes: tuple[str, ...] = ()  # how the snapshot differs, in sentences; empty if it does not
+    unset: tuple[str, ...] = ()  # users whose applied password this machine does not have
+
+    @property
+    def about_unset(self) -> Remedy:
+        """Say whose password cannot be set, and how to do that. It is empty if all can."""
+        if not self.unset:
+            return Remedy()
+        return Remedy(
+            f"The password file of {listed(tuple(map(quoted, self.unset)))} is missing, unreadable, or has an edit "
+            "that is not applied. Such a user has its password from the restored data, or none if it is not in there.",
+            "To set the password, correct the file, and run:",
+            Command("apply"),
+        )
+
+
+class LogPosition(Protocol):
+    @property
+    def term(self) -> int: ...
+
+    @property
+    def index(self) -> int: ...
+
+
+class LogEnd(Struct, frozen=True):
+    """The last entry in a member's log. Not `is_certain` if the end of the log cannot be read."""
+
+    term: int = 0
+    index: int = 0
+    is_certain: bool = False
+
+    def goes_beyond(self, data: LogPosition) -> bool:
+        """Whether the log has entries that may be acknowledged, and that this data lacks."""
+        if self.term and data.term:
+            return (self.term, self.index) > (data.term, data.index)
+        return self.index > data.index
+
+
+UNTIL_STOP = LogEnd()  # an option gives up whatever a member accepts until this run stops it
+
+
+class OldLogs(Struct, frozen=True):
+    """The data of a recovery is up to date while no log goes beyond all of `seen`."""
+
+    cluster_id: str  # hex, of the old cluster
+    member: str  # whose data is used
+    used: LogEnd  # the end of that data
+    seen: tuple[tuple[str, LogEnd], ...]  # by member, all logs that could be read
+    ahead: tuple[tuple[str, LogEnd], ...] = ()  # those that went further at a later look
+    history: tuple[str, ...] = ()  # of separate clusters: the members of the one that was chosen
+    given_up: tuple[tuple[str, LogEnd], ...] = ()  # the others: consent ends with these logs
+
+    @property
+    def newer_writes_text(self) -> str:
+        """Say whose logs are ahead. An election also adds an entry, so that proves no write."""
+        names = listed(tuple(dict(self.ahead)))
+        return f"There may be newer writes on {names}: the WAL there goes beyond the chosen data."
+
+    def ends_with_quorum_of(self, cluster_id: str) -> bool:
+        """Tell whether the recovery is needless once this cluster has a quorum."""
+        return self.cluster_id == cluster_id and not self.history
+
+    def is_overtaken_by(self, log: LogEnd) -> bool:
+        return all(log.goes_beyond(each) for each in (self.used, *dict(self.seen).values()))
 
 
 class Programs(Struct, frozen=True):

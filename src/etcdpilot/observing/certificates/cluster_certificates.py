@@ -65,7 +65,7 @@ from etcdpilot.observing.certificates.verdicts import (
 )
 from etcdpilot.observing.installed.dated_certificates import content_of
 from etcdpilot.observing.members.member_status import ask
-from etcdpilot.observing.members.membership import membership
+from etcdpilot.observing.members.signs import membership
 from etcdpilot.observing.probes.served_certificates import chains_at, ports_of_cluster
 from etcdpilot.pki.certificate_parser import chain_or_nothing, key_matches
 from etcdpilot.pki.checks import CertificateContext, end_text

@@ -3,32 +3,40 @@ from its unit or manifest if it does not run. Changes nothing."""
 
 from __future__ import annotations
 
+import asyncio
 import posixpath
 from collections.abc import Mapping, Sequence
+from contextlib import suppress
 from copy import replace
 from functools import partial
 
+from etcdpilot.drivers.registry import driver_of
+from etcdpilot.hosts.cluster_hosts import ClusterHosts
 from etcdpilot.hosts.foreign import static_pods
 from etcdpilot.hosts.foreign.remote_machine import read_from
 from etcdpilot.hosts.scripts.failed_start_scripts import RunScript
 from etcdpilot.hosts.scripts.programs import OF_ROOT, VERSION_OF
 from etcdpilot.hosts.scripts.script_output import answers
 from etcdpilot.hosts.ssh import LOOK_SECONDS, SshHost
+from etcdpilot.libs.identifiers import as_hex
 from etcdpilot.model.errors import HostFailed
 from etcdpilot.model.etcd.versions import PATTERN as RELEASE
 from etcdpilot.model.knowledge import Known
-from etcdpilot.model.reports.starts import MemberLocation, StartEvidence
+from etcdpilot.model.member_refs import retired
+from etcdpilot.model.reports.starts import DataReport, MemberLocation, StartEvidence
+from etcdpilot.model.spec.cluster import ClusterSpec
 from etcdpilot.model.spec.containers import Engine
 from etcdpilot.model.spec.embedded_etcd import Embedded
 from etcdpilot.model.spec.logins import HostArgument
-from etcdpilot.model.state.found import SnapshotTimer
+from etcdpilot.model.state.adoptable import SnapshotTimer
 from etcdpilot.model.state.installed import (
     FileRole,
     InstalledMember,
     MachineAccess,
 )
 from etcdpilot.model.state.locks import printable
-from etcdpilot.model.state.observation import Process
+from etcdpilot.model.state.membership import MemberState
+from etcdpilot.model.state.observation import HostObservation, Observation, Process, StoredData
 from etcdpilot.model.state.used_certificates import UsedCertificate, named_files
 from etcdpilot.observing.installed.dated_certificates import certificates_in
 from etcdpilot.observing.installed.etcd_processes import is_etcd, options_of_process, running_etcds
@@ -242,3 +250,36 @@ async def content_of(host: SshHost, path: str) -> bytes:
             host.name, f"{path} is missing on {host.name}, but etcd uses it."
         ) from None
     return bytes(content)
+
+
+async def with_stored_data(
+    observed: Observation, wanted: ClusterSpec, hosts: ClusterHosts
+) -> Observation:
+    needed = wanted.names if observed.membership.quorum.holds else observed.reachable
+    members = observed.membership  # one that is to be replaced on its host has two names
+    down = (x for x in needed if MemberState.DOWN in map(members.state_of, (x, retired(x))))
+    names = sorted(observed.reachable.keys() & down)
+    stored = await asyncio.gather(
+        *(data_of_member(wanted, x, observed.reachable[x], hosts) for x in names)
+    )
+    return replace(observed, stored=tuple(zip(names, stored, strict=True)))
+
+
+async def data_of_member(
+    wanted: ClusterSpec, name: str, host: HostObservation, hosts: ClusterHosts
+) -> StoredData:
+    data = await stored_data(wanted, name, hosts)
+    own = (each.peer_urls for each in data.stored if as_hex(each.id) == data.member_id)
+    release = ""
+    unit = f"{wanted.machine(name).service.unit}.service"  # a configuration file can hide its data
+    etcds = (x for x in host.etcds if x.member_id == data.member_id or x.unit == unit)
+    for etcd in (x for x in etcds if x.program):
+        with suppress(HostFailed):
+            release = await program_release(driver_of(wanted, name, hosts).run_script, etcd.program)
+    return StoredData(next(own, ()) if len(data.stored) > 1 else (), data.version, release)
+
+
+async def stored_data(wanted: ClusterSpec, name: str, hosts: ClusterHosts) -> DataReport:
+    driver = driver_of(wanted, name, hosts)
+    start = await examine(driver.run_script, driver.member_location())
+    return start.data_report

@@ -7,7 +7,7 @@ from pathlib import Path
 from etcdpilot.drivers.host_facts import certificates
 from etcdpilot.files.user_files import read_text
 from etcdpilot.hosts.consumer_host import ConsumerHost, open_consumer
-from etcdpilot.hosts.foreign.kubeadm_config import read_config
+from etcdpilot.hosts.foreign.static_pods import read_config
 from etcdpilot.model.errors import HostFailed, Refused, SpecError
 from etcdpilot.model.inputs import CONSUMER_TEMPLATE
 from etcdpilot.model.knowledge import Absent, Known, Unknown

@@ -18,7 +18,7 @@ from etcdpilot.hosts.scripts.script_output import answers
 from etcdpilot.model.errors import HostFailed
 from etcdpilot.model.etcd.etcd_options import BY_NAME
 from etcdpilot.model.sentences import clean
-from etcdpilot.model.spec import bitnami
+from etcdpilot.model.spec import containers
 from etcdpilot.model.spec.containers import (
     OWN_ENGINE,
     ContainerPath,
@@ -182,9 +182,9 @@ def member_in(
     if options is None or "io.kubernetes.pod.name" in labels:
         return
     place = partial(locate, container=container, volumes=volumes)
-    is_bitnami = any(bitnami.SCRIPTS in each for each in words)
+    is_bitnami = any(containers.BITNAMI_SCRIPTS in each for each in words)
     paths = filter(
-        None, (options.get("config-file"), *(bitnami.CONFIG_FILES if is_bitnami else ()))
+        None, (options.get("config-file"), *(containers.CONFIG_FILES if is_bitnami else ()))
     )
     texts = (text_or_nothing(machine, place(each).on_host) for each in paths)
     configured = next(map(configured_options, filter(None, texts)), {})
@@ -253,9 +253,9 @@ def files_of(container: Inspected, engine: Engine, machine: MachineAccess) -> It
 def options_of(words: list[str], variables: Mapping[str, str]) -> dict[str, str] | None:
     """Return None unless it starts a member."""
     options = {x: value for x, value in environment_options(variables).items() if x in BY_NAME}
-    if any(bitnami.SCRIPTS in each for each in words):
-        options = bitnami.DEFAULTS | options | {"data-dir": bitnami.DATA}
-    if words[-1].endswith(bitnami.SCRIPTS + "run.sh"):
+    if any(containers.BITNAMI_SCRIPTS in each for each in words):
+        options = containers.BITNAMI_DEFAULTS | options | {"data-dir": containers.BITNAMI_DATA}
+    if words[-1].endswith(containers.BITNAMI_SCRIPTS + "run.sh"):
         return options
     if words[0].endswith("sh") and words[-2:-1] in (["-c"], ["-ec"]):
         script = Template(words[-1]).safe_substitute(variables).replace("\\\n", " ")

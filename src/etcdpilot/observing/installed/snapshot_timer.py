@@ -9,7 +9,7 @@ import posixpath
 from contextlib import suppress
 
 from etcdpilot.libs.systemd_files import ServiceUnit
-from etcdpilot.model.state.found import SnapshotTimer
+from etcdpilot.model.state.adoptable import SnapshotTimer
 from etcdpilot.model.state.installed import FileRole, InstalledMember, MachineAccess
 from etcdpilot.model.state.observation import Marker
 from etcdpilot.rendering.marker import read_marker

@@ -6,7 +6,7 @@ from collections.abc import Mapping
 from etcdpilot.drivers.registry import driver_of
 from etcdpilot.etcd.cluster_connection import ClusterConnection
 from etcdpilot.hosts.cluster_hosts import ClusterHosts
-from etcdpilot.kube.errors import KubeFailed
+from etcdpilot.kube.interface import KubeFailed
 from etcdpilot.model.errors import HostFailed
 from etcdpilot.model.knowledge import Known, Unknown
 from etcdpilot.model.spec.cluster import ClusterSpec
@@ -15,8 +15,7 @@ from etcdpilot.model.state.observation import EtcdObservation, HostObservation, 
 from etcdpilot.model.state.recorded_state import RecordedState
 from etcdpilot.observing.members.inquiry import inquire
 from etcdpilot.observing.members.member_status import ask, patience_with
-from etcdpilot.observing.members.membership import membership
-from etcdpilot.observing.members.signs import Hosts
+from etcdpilot.observing.members.signs import Hosts, membership
 from etcdpilot.observing.members.suspension import note_suspension, stays_suspended
 
 Files = Mapping[str, tuple[FileSpec, ...]]

@@ -22,8 +22,7 @@ from etcdpilot.model.state.member_state import Port
 from etcdpilot.model.state.observation import OfFormerCluster
 from etcdpilot.model.unreachable import NoAnswer
 from etcdpilot.observing.members.member_status import ANSWER_SECONDS, CROSSINGS, time_to_answer
-from etcdpilot.observing.members.membership import first_inquiry
-from etcdpilot.observing.members.signs import Hosts, with_reported_signs
+from etcdpilot.observing.members.signs import Hosts, first_inquiry, with_reported_signs
 
 if TYPE_CHECKING:
     from etcdpilot.model.spec.cluster import Roster
@@ -147,7 +146,7 @@ class Inquirer(Struct, frozen=True):
         """Return the IDs of silent members that the leader counts as connected, but hears nothing
         from.
         """
-        from etcdpilot.observing.members.heartbeats import unheard
+        from etcdpilot.observing.members.silent_members import unheard
 
         suspects = [
             as_hex(member.entry.id)

@@ -7,8 +7,7 @@ from collections.abc import Callable, Iterator
 from etcdpilot.etcd.endpoints import DEFAULT_PORT
 from etcdpilot.kube import interface as kinds
 from etcdpilot.kube.client import KubeApi
-from etcdpilot.kube.errors import KubeForbidden
-from etcdpilot.kube.interface import KubeKind, KubeObject
+from etcdpilot.kube.interface import KubeForbidden, KubeKind, KubeObject
 from etcdpilot.kube.objects import items, name_of, part, selects, selects_pods, target_of
 from etcdpilot.model.errors import Refused, SpecError
 from etcdpilot.model.spec.cluster import ClusterSpec

@@ -9,8 +9,14 @@ from contextlib import suppress
 from msgspec import Struct
 
 from etcdpilot.kube.client import KubeApi
-from etcdpilot.kube.errors import KubeFailed, KubeForbidden
-from etcdpilot.kube.interface import POD, SERVICE, STATEFUL_SET, KubeObject
+from etcdpilot.kube.interface import (
+    POD,
+    SERVICE,
+    STATEFUL_SET,
+    KubeFailed,
+    KubeForbidden,
+    KubeObject,
+)
 from etcdpilot.kube.objects import annotations_of, items, name_of, owner_of, part, selector_text
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import SpecError

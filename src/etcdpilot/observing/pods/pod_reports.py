@@ -10,8 +10,7 @@ from copy import replace
 from datetime import timedelta
 
 from etcdpilot.kube.client import KubeApi
-from etcdpilot.kube.errors import KubeFailed
-from etcdpilot.kube.interface import BUDGET, EVENT, POD, SERVICE, KubeObject
+from etcdpilot.kube.interface import BUDGET, EVENT, POD, SERVICE, KubeFailed, KubeObject
 from etcdpilot.kube.objects import (
     BLOCKING_EVENTS,
     IMAGE_FAILURES,

@@ -15,11 +15,10 @@ from functools import cached_property
 from msgspec import Struct
 
 from etcdpilot.kube.client import KubeApi
-from etcdpilot.kube.errors import KubeFailed
-from etcdpilot.kube.interface import CONFIG_MAP, SECRET, KubeKind, KubeObject
+from etcdpilot.kube.interface import CONFIG_MAP, SECRET, KubeFailed, KubeKind, KubeObject
 from etcdpilot.kube.objects import items, name_of, part
 from etcdpilot.model.errors import HostFailed
-from etcdpilot.model.spec import bitnami
+from etcdpilot.model.spec import containers
 from etcdpilot.model.spec.logins import HostArgument
 from etcdpilot.observing.pods.pod_groups import etcd_container
 from etcdpilot.rendering.process_options import (
@@ -145,20 +144,20 @@ class PodSettings:
 
     @property
     def is_bitnami(self) -> bool:
-        return bool(bitnami.SIGNS & self.variables.keys())
+        return bool(containers.BITNAMI_SIGNS & self.variables.keys())
 
     @cached_property
     def options(self) -> dict[str, str]:
         """Without those whose values only the running script knows, and without passwords."""
         given = environment_options(self.variables) | self._flags()
-        usual = bitnami.CONFIG_FILES if self.is_bitnami else ()
+        usual = containers.CONFIG_FILES if self.is_bitnami else ()
         for path in filter(None, (given.get("config-file"), *usual)):
             with suppress(OSError):
                 configured = configured_options(self.read(path).decode(errors="replace"))
                 given = (given if self.is_bitnami else {}) | configured
                 break
         if self.is_bitnami:
-            given.setdefault("data-dir", bitnami.DATA)
+            given.setdefault("data-dir", containers.BITNAMI_DATA)
         known = {k: x for k, x in given.items() if "$" not in x and "password" not in k}
         return with_present_names(known)
 

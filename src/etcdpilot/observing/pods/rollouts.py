@@ -3,8 +3,7 @@
 from contextlib import suppress
 
 from etcdpilot.kube.client import KubeApi
-from etcdpilot.kube.errors import KubeFailed
-from etcdpilot.kube.interface import REVISION, KubeObject
+from etcdpilot.kube.interface import REVISION, KubeFailed, KubeObject
 from etcdpilot.kube.objects import name_of, part
 from etcdpilot.model.reports.pods import PodRollout
 from etcdpilot.observing.pods.pod_groups import PodGroup, etcd_container

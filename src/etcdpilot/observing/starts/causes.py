@@ -5,10 +5,9 @@ from collections.abc import Iterable
 
 from msgspec import Struct
 
-from etcdpilot.catalog.entry import MessageKind
-from etcdpilot.catalog.entry import Outlook as Outlook
 from etcdpilot.catalog.lookup import LONGEST as LONGEST
-from etcdpilot.catalog.lookup import recognise
+from etcdpilot.catalog.lookup import MessageKind, recognise
+from etcdpilot.catalog.lookup import Outlook as Outlook
 from etcdpilot.libs.log_formats import Envelope, fields_of, message_of, parse_record
 from etcdpilot.model.advice import Advice, Command, Remedy
 from etcdpilot.model.member_refs import plain_name

@@ -16,7 +16,7 @@ from etcdpilot.libs.wal.v2_keys import v2_keys_in
 from etcdpilot.model.reports.raft_logs import RaftLog
 from etcdpilot.model.reports.starts import DataReport, ListedFile, MemberLocation
 from etcdpilot.model.state.installed import LogSource
-from etcdpilot.model.state.old_logs import LogEnd
+from etcdpilot.model.state.restore_record import LogEnd
 from etcdpilot.observing.starts.data_damage import data_report, raft_snapshot
 from etcdpilot.observing.starts.data_files import read_entries
 

@@ -34,8 +34,7 @@ from etcdpilot.libs.snapshot.tables import (
 )
 from etcdpilot.libs.wal.frames import is_blank, is_torn, last_entry_after, number, numbers_and_texts
 from etcdpilot.libs.wal.head import HEAD, owner
-from etcdpilot.libs.wal.segment import SegmentPieces
-from etcdpilot.libs.wal.summary import EntryMark, WalSummary, summary_of
+from etcdpilot.libs.wal.summary import EntryMark, SegmentPieces, WalSummary, summary_of
 from etcdpilot.model.etcd.answers import MemberEntry
 from etcdpilot.model.reports.raft_logs import RaftLog
 from etcdpilot.model.reports.starts import (

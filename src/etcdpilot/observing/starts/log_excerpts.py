@@ -12,9 +12,8 @@ from enum import IntEnum
 from itertools import pairwise
 from typing import NamedTuple
 
-from etcdpilot.catalog.entry import MessageKind
 from etcdpilot.catalog.log_summary import ALARMING, STACK
-from etcdpilot.catalog.lookup import LONGEST, recognise
+from etcdpilot.catalog.lookup import LONGEST, MessageKind, recognise
 from etcdpilot.libs.log_formats import Envelope, LogRecord, message_of, parse_record, parse_time
 from etcdpilot.model.redaction import redacted
 from etcdpilot.model.reports.member_blocks import VARYING, LogExcerpt, QuotedLine

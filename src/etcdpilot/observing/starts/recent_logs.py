@@ -4,12 +4,12 @@ from bisect import bisect_left
 from collections.abc import Collection, Sequence
 from datetime import datetime, timedelta
 
-from etcdpilot.catalog.entry import MessageKind
 from etcdpilot.catalog.log_summary import LogSummary, safe_line
+from etcdpilot.catalog.lookup import MessageKind
 from etcdpilot.hosts.scripts.inventory import OWN_KILL
 from etcdpilot.hosts.scripts.uninstall import END_OF_LOG
 from etcdpilot.libs.log_formats import LogTime, parse_record, parse_time, unwrap
-from etcdpilot.model.reports.log_events import LogEvent
+from etcdpilot.model.reports.logs import LogEvent
 from etcdpilot.model.reports.member_blocks import LogExcerpt
 from etcdpilot.observing.starts.log_excerpts import TimedText, warnings_of
 

@@ -24,8 +24,7 @@ from etcdpilot.model.reports.sources import (
     stored_losses,
 )
 from etcdpilot.model.reports.survivors import has_majority, losses
-from etcdpilot.model.state.old_logs import LogEnd
-from etcdpilot.model.state.restore_record import RestoreSource
+from etcdpilot.model.state.restore_record import LogEnd, RestoreSource
 from etcdpilot.model.units import plural
 
 

@@ -32,8 +32,7 @@ from etcdpilot.model.reports.copies import CopyProcess, DataCopy, Salvaged
 from etcdpilot.model.reports.progress import metering
 from etcdpilot.model.reports.starts import DataReport
 from etcdpilot.model.reports.survivors import loses_least, losses
-from etcdpilot.model.state.old_logs import LogEnd
-from etcdpilot.model.state.restore_record import RestoreSource
+from etcdpilot.model.state.restore_record import LogEnd, RestoreSource
 from etcdpilot.observing import restore_source
 from etcdpilot.observing.starts.data_copies import (
     copy_of_data,

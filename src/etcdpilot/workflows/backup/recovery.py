@@ -34,8 +34,7 @@ from etcdpilot.model.reports.given_up import sides_of_survivors
 from etcdpilot.model.reports.histories import History, contested, sides_of
 from etcdpilot.model.reports.survivors import RECOVER_DATA, RECOVERIES
 from etcdpilot.model.spec.cluster import ClusterSpec
-from etcdpilot.model.state.old_logs import UNTIL_STOP, LogEnd, OldLogs
-from etcdpilot.model.state.restore_record import Restore, RestoreSource
+from etcdpilot.model.state.restore_record import UNTIL_STOP, LogEnd, OldLogs, Restore, RestoreSource
 from etcdpilot.planning.checks.copies import AffectedMembers
 from etcdpilot.planning.checks.scattered import separate_cluster_refusals
 from etcdpilot.planning.commands.recover_quorum import (

@@ -17,8 +17,12 @@ from etcdpilot.model.reports.kept_copies import label_of
 from etcdpilot.model.sentences import listed, quoted
 from etcdpilot.model.spec.users import ROOT, AuthObservation, AuthSpec, UserSpec, operator_user
 from etcdpilot.model.state.auth_differences import compared
-from etcdpilot.model.state.restore_record import Restore, RestoreSource
-from etcdpilot.model.state.restored_auth import NO_PASSWORD_HASH, RestoredAuth
+from etcdpilot.model.state.restore_record import (
+    NO_PASSWORD_HASH,
+    Restore,
+    RestoredAuth,
+    RestoreSource,
+)
 from etcdpilot.state.directory import StateFolder
 from etcdpilot.state.records import FORMER, LOGINS, ROOT_PASSWORDS
 from etcdpilot.state.restores import unfinished

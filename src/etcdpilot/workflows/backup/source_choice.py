@@ -26,7 +26,7 @@ from etcdpilot.model.plans.plans import Refusal
 from etcdpilot.model.reports.clearance import Clearance, open_topic
 from etcdpilot.model.reports.copies import Copies, DataCopy, as_shown
 from etcdpilot.model.reports.raft_logs import Relation
-from etcdpilot.model.state.old_logs import LogEnd
+from etcdpilot.model.state.restore_record import LogEnd
 from etcdpilot.model.steps.step_facts import DataEffect
 from etcdpilot.model.units import plural
 from etcdpilot.observing.restore_source import Terms, verify_source

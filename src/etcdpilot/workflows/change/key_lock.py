@@ -15,7 +15,7 @@ from contextlib import AsyncExitStack, asynccontextmanager, contextmanager, supp
 from pathlib import Path
 
 from etcdpilot.applying.host_lock import HeldLock, held_by_another
-from etcdpilot.etcd.api.keep_alive import KeptLease
+from etcdpilot.etcd.api.leases import KeptLease
 from etcdpilot.etcd.api.txn import Aspect, If, Put
 from etcdpilot.etcd.client import CoreClient
 from etcdpilot.etcd.cluster_connection import ClusterConnection

@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING
 from etcdpilot.model.state.membership import Membership, MemberState
 from etcdpilot.model.state.operations import OpenOperation, OperationKind, ReplacedMember
 from etcdpilot.observing.members.member_status import ask, patience_with
-from etcdpilot.observing.members.membership import membership
+from etcdpilot.observing.members.signs import membership
 from etcdpilot.observing.recorded_state import remember_identity
 from etcdpilot.planning.commands.open_operations import Admission, admissions, operation_refusals
 from etcdpilot.state.directory import LockedState, StateFolder

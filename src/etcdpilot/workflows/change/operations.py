@@ -299,7 +299,7 @@ async def start(context: ClusterContext) -> Plan:
 
 async def stop(context: ClusterContext) -> Plan:
     """Plan to stop every member. Their data stays."""
-    from etcdpilot.planning.commands.down import stop_plan
+    from etcdpilot.planning.commands.restart import stop_plan
 
     inputs = await look(context)
     # The next start needs all voters, also one that an interrupted command has just promoted.
@@ -333,7 +333,7 @@ def plan_from_inputs(
 def with_trusted_cas(context: ClusterContext, inputs: PlanningInput) -> PlanningInput:
     """Note in the inputs which user-provided certificates the running members would reject."""
     if context.wanted.tls.issuer.provided_files is not None:
-        from etcdpilot.observing.certificates.trust import with_trust
+        from etcdpilot.observing.certificates.given_certificates import with_trust
 
         recorded = with_trust(inputs.recorded, context.wanted, context.state.root, inputs.observed)
         inputs = replace(inputs, recorded=recorded)

@@ -88,7 +88,7 @@ async def with_doubtful_data(context: ClusterContext, observed: Observation) -> 
         return observed
     if observed.stored or observed.membership.quorum.is_complete:
         return observed
-    from etcdpilot.observing.installed.stored_data import with_stored_data
+    from etcdpilot.observing.installed.adoptable_members import with_stored_data
 
     return await with_stored_data(observed, wanted, context.hosts)
 

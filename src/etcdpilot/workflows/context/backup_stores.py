@@ -48,8 +48,7 @@ def single_store(wanted: ClusterSpec, root: Path, url: str | None = None) -> Sna
 
 
 def open_with_login(store: StoreSpec, wanted: ClusterSpec, root: Path) -> SnapshotStore:
-    from etcdpilot.backups.store_identity import ClusterStoreGuard
-    from etcdpilot.backups.store_urls import open_store
+    from etcdpilot.backups.store_urls import ClusterStoreGuard, open_store
 
     options = dict(store.options)
     if wanted.pods is not None and (secret := options.pop("secret", "")):

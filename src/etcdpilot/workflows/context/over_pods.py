@@ -16,8 +16,7 @@ from etcdpilot.etcd.endpoints import Endpoint
 from etcdpilot.etcd.transport.tls_context import uses_auto_tls
 from etcdpilot.kube import api_factory
 from etcdpilot.kube.client import KubeApi
-from etcdpilot.kube.errors import KubeFailed, KubeForbidden
-from etcdpilot.kube.interface import CLAIM, CONFIG_MAP, KubeObject
+from etcdpilot.kube.interface import CLAIM, CONFIG_MAP, KubeFailed, KubeForbidden, KubeObject
 from etcdpilot.kube.objects import failed_readiness, is_seen_terminating, name_of, part
 from etcdpilot.kube.port_forward import through_pods
 from etcdpilot.model.advice import Command, Remedy

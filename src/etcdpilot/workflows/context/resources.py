@@ -12,8 +12,7 @@ from etcdpilot.files.atomic_writes import write_private
 from etcdpilot.files.permissions import make_private_directory
 from etcdpilot.kube import api_factory
 from etcdpilot.kube.client import KubeApi
-from etcdpilot.kube.errors import KubeForbidden, KubeNotFound
-from etcdpilot.kube.interface import KubeKind, KubeObject
+from etcdpilot.kube.interface import KubeForbidden, KubeKind, KubeNotFound, KubeObject
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import Refused, SpecError, StalePlanError
 from etcdpilot.model.spec.cluster import ClusterSpec

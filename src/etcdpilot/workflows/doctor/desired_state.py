@@ -22,7 +22,7 @@ from etcdpilot.model.state.auth_differences import AuthDifferences, auth_differe
 from etcdpilot.model.state.installed import FileRole, StartFile
 from etcdpilot.model.state.observation import EtcdObservation, Observation
 from etcdpilot.model.state.operations import OperationKind
-from etcdpilot.observing.members.membership import first_inquiry, membership
+from etcdpilot.observing.members.signs import first_inquiry, membership
 from etcdpilot.observing.members.silent_members import without_waiting_again
 from etcdpilot.planning.checks.files import lasting_lines, setting_lines
 from etcdpilot.planning.checks.stopped import stopped_members

@@ -23,7 +23,7 @@ from etcdpilot.model.errors import EtcdpilotError
 from etcdpilot.model.etcd.answers import AlarmType
 from etcdpilot.model.knowledge import known_values
 from etcdpilot.model.reports.evidence import ClusterEvidence, Elections, active_alarms
-from etcdpilot.model.reports.log_events import LogEvent, RecentLog
+from etcdpilot.model.reports.logs import LogEvent, RecentLog
 from etcdpilot.model.reports.member_blocks import MemberBlock
 from etcdpilot.observing.starts.recent_logs import events_in, last_hour, present_warnings
 from etcdpilot.workflows.doctor.look import Look

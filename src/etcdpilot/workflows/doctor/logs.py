@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 from collections.abc import AsyncIterator, Callable, Sequence
 from contextlib import suppress
 from datetime import datetime
@@ -12,13 +13,15 @@ from etcdpilot.drivers.registry import driver_of
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import SpecError
 from etcdpilot.model.reports.logs import LogLine, MemberLog
-from etcdpilot.model.sentences import listed
-from etcdpilot.observing.starts.log_lines import lines_in
+from etcdpilot.model.sentences import clean, listed
+from etcdpilot.observing.starts.log_endings import plain_lines
 from etcdpilot.workflows.doctor.reached_members import log_of_installed
 
 if TYPE_CHECKING:
     from etcdpilot.model.state.installed import InstalledMember
     from etcdpilot.workflows.context.cluster_context import ClusterContext
+
+OWN_FIELDS = frozenset({"level", "ts", "msg", "caller"})
 
 
 async def read_log(context: ClusterContext, member: str, *, lines: int = 100) -> MemberLog:
@@ -96,3 +99,29 @@ def installed_reader(installed: Sequence[InstalledMember], member: str) -> LogRe
             ),
         )
     return log_of_installed(found[0])
+
+
+def lines_in(text: str) -> tuple[LogLine, ...]:
+    return tuple(line_of(each) for each in plain_lines(text) if each.strip())
+
+
+def line_of(text: str) -> LogLine:
+    try:
+        fields = json.loads(text) if text.startswith("{") else {}
+    except ValueError, RecursionError:
+        fields = {}
+    if "msg" not in fields or "level" not in fields:
+        return LogLine(clean(text), "", "", clean(text))
+    others = (f"{name}={word(x)}" for name, x in fields.items() if name not in OWN_FIELDS)
+    message = " ".join([str(fields["msg"]), *others])
+    return LogLine(clean(text), *map(in_one_line, (fields.get("ts", ""), fields["level"], message)))
+
+
+def word(value: object) -> str:
+    is_plain = isinstance(value, str) and value.split() == [value]
+    return str(value) if is_plain else json.dumps(value, ensure_ascii=False, separators=(",", ":"))
+
+
+def in_one_line(value: object) -> str:
+    """A client can choose a key that etcd logs. It must not look like a line of its own."""
+    return clean(str(value)).replace("\n", " ")

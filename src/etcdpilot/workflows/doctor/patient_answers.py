@@ -19,8 +19,7 @@ from etcdpilot.model.unreachable import NoAnswer
 from etcdpilot.observing.members.client_paths import admission_of, gateway_users_by_keys, try_names
 from etcdpilot.observing.members.evidence import look_at_members
 from etcdpilot.observing.members.external import require_permission
-from etcdpilot.observing.members.membership import known_members
-from etcdpilot.observing.members.signs import with_own_signs, with_reported_signs
+from etcdpilot.observing.members.signs import known_members, with_own_signs, with_reported_signs
 from etcdpilot.observing.recorded_state import remember_identity
 from etcdpilot.workflows.doctor.answers import with_answers
 

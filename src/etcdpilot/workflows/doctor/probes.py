@@ -114,7 +114,7 @@ STAGES: tuple[tuple[ProbeRow, ...], ...] = (
         ProbeRow("doubts:of_records", GLANCE, last=GLANCE),
         ProbeRow("doubts:of_open_shells", GLANCE, (no_plain_fault,), last=GLANCE),
         ProbeRow("doubts:of_objects", GLANCE, (own_hosts, no_plain_fault), last=GLANCE),
-        ProbeRow("certificate_dates:due_or_refused", GLANCE, (no_plain_fault,), last=GLANCE),
+        ProbeRow("doubts:due_or_refused", GLANCE, (no_plain_fault,), last=GLANCE),
     ),
     # Logs and data.
     (
@@ -140,7 +140,7 @@ STAGES: tuple[tuple[ProbeRow, ...], ...] = (
         ProbeRow("found_hosts:moved_kubeadm_nodes", HOSTS, (found_hosts,)),
         ProbeRow("certificates:files_of_failing", HOSTS, (found_hosts,)),
         ProbeRow("firewalls:peer_ports", HOSTS, (found_hosts,)),
-        ProbeRow("full_disks:fillers", HOSTS),
+        ProbeRow("examinations:fillers", HOSTS),
     ),
     (ProbeRow("certificates:compared_cas", HOSTS, (found_hosts,)),),
     (ProbeRow("examinations:copies", HOSTS),),

@@ -14,7 +14,8 @@ from datetime import UTC, datetime
 
 from msgspec import Struct, field
 
-from etcdpilot.clusterfile.adopted import adopted_file, pods_file, require_manageable
+from etcdpilot.clusterfile.adopted import adopted_file, require_manageable
+from etcdpilot.clusterfile.adopted_pods import pods_file
 from etcdpilot.clusterfile.load import load
 from etcdpilot.clusterfile.write import read_hosts
 from etcdpilot.etcd.cluster_connection import ClusterConnection, TlsCredentials
@@ -34,7 +35,7 @@ from etcdpilot.model.spec.cluster import USUAL_NAME, HostKeys
 from etcdpilot.model.spec.consumers import DEFAULTS, Program
 from etcdpilot.model.spec.logins import HostArgument
 from etcdpilot.model.spec.users import ROOT
-from etcdpilot.model.state.found import AdoptedCluster
+from etcdpilot.model.state.adoptable import AdoptedCluster
 from etcdpilot.model.state.installed import InstalledMember
 from etcdpilot.model.state.locks import printable
 from etcdpilot.model.state.observation import EtcdObservation, LoginRefused, Marker

@@ -16,7 +16,7 @@ from etcdpilot.model.errors import SpecError
 from etcdpilot.model.knowledge import Known
 from etcdpilot.model.sentences import listed
 from etcdpilot.model.spec.certificates import DEFAULT_LEAF_LIFETIME, CertificateFacts, Purpose
-from etcdpilot.model.state.found import AdoptedCluster
+from etcdpilot.model.state.adoptable import AdoptedCluster
 from etcdpilot.observing.installed.adoptable_members import content_or_nothing, runner
 from etcdpilot.pki.certificate_parser import read_certificate
 from etcdpilot.planning.commands.adoption import AdoptionCandidate

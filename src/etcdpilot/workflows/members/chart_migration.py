@@ -19,8 +19,7 @@ from etcdpilot.etcd.cluster_connection import ClientConfig, TlsCredentials
 from etcdpilot.files.user_files import read_pem
 from etcdpilot.hosts.cluster_hosts import kube_of
 from etcdpilot.kube import api_factory
-from etcdpilot.kube.errors import KubeForbidden
-from etcdpilot.kube.interface import KubeObject
+from etcdpilot.kube.interface import KubeForbidden, KubeObject
 from etcdpilot.kube.objects import name_of, part
 from etcdpilot.model.addresses import is_own_machine
 from etcdpilot.model.advice import Command, Remedy

@@ -5,9 +5,7 @@ from etcdpilot.model.errors import Refused, unknown_member
 from etcdpilot.model.plans.plans import Plan, PlanningInput
 from etcdpilot.model.spec.managers import BEFORE_REBOOT
 from etcdpilot.model.steps.step_facts import Trait
-from etcdpilot.planning.commands.down import member_stop_plan
-from etcdpilot.planning.commands.move_leader import move_leader_plan
-from etcdpilot.planning.commands.restart import restart_plan
+from etcdpilot.planning.commands.restart import member_stop_plan, move_leader_plan, restart_plan
 from etcdpilot.planning.commands.up import member_start_plan, start_plan
 from etcdpilot.state.records import STOPPED
 from etcdpilot.workflows.change.planning_input import look, look_at_whole_cluster, record_identity

@@ -11,8 +11,15 @@ from msgspec import Struct
 from etcdpilot.model.errors import EtcdpilotError
 from etcdpilot.model.findings import Severity
 from etcdpilot.model.reports.diagnosis import Diagnosis
-from etcdpilot.model.reports.maintenance import OpenProblem, Task, Trouble, UpkeepRecord
-from etcdpilot.model.reports.problems import AcceptedWarning, ProblemList, is_lasting
+from etcdpilot.model.reports.maintenance import (
+    AcceptedWarning,
+    OpenProblem,
+    ProblemList,
+    Task,
+    Trouble,
+    UpkeepRecord,
+    is_lasting,
+)
 from etcdpilot.model.spec.upkeep_policy import Proposal
 from etcdpilot.state.directory import StateFolder
 from etcdpilot.state.upkeep import ACCEPTED, TASKS, read_proposals

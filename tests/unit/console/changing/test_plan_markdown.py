@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 from markdown_it import MarkdownIt
 
-from etcdpilot.console.changing.plan_markdown import plan_markdown
+from etcdpilot.cli.plan import plan_markdown
 from etcdpilot.model.plans.plans import FileChange, Plan, Refusal
 from etcdpilot.model.state.membership import Membership
 

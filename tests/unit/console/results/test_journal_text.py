@@ -7,7 +7,7 @@ from pathlib import Path
 
 import click
 
-from etcdpilot.console.results.journal import journal_line
+from etcdpilot.cli.journal import journal_line
 from etcdpilot.state.directory import StateFolder
 from etcdpilot.state.journal import Journal, entries
 from etcdpilot.workflows.change.journal import ClusterHistory

@@ -16,7 +16,7 @@ from etcdpilot.hosts.scripts.inventory import OWN_KILL
 from etcdpilot.hosts.scripts.uninstall import END_OF_LOG, FREE
 from etcdpilot.model.findings import Finding, Severity
 from etcdpilot.model.reports.evidence import Consumer, Elections, Histogram
-from etcdpilot.model.reports.log_events import RecentLog
+from etcdpilot.model.reports.logs import RecentLog
 from etcdpilot.model.state.installed import LogSource
 from etcdpilot.observing.installed.unmanaged import stray_data_advice
 from etcdpilot.observing.starts.recent_logs import events_in

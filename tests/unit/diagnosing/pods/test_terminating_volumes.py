@@ -4,8 +4,8 @@ from types import SimpleNamespace
 
 import pytest
 
-from etcdpilot.diagnosing.pods.pod_claims import steps_to_keep
-from etcdpilot.kube.errors import KubeForbidden
+from etcdpilot.diagnosing.pods.pod_risks import steps_to_keep
+from etcdpilot.kube.interface import KubeForbidden
 from etcdpilot.kube.objects import is_seen_terminating
 from etcdpilot.model.advice import Remedy
 from etcdpilot.model.plans.pod_claims import claim_refusal

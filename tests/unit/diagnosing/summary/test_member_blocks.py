@@ -6,7 +6,7 @@ from etcdpilot.console.findings.diagnosis import diagnosis_text
 from etcdpilot.console.findings.diagnosis_json import diagnosis_document
 from etcdpilot.diagnosing.rules import diagnosis_of
 from etcdpilot.diagnosing.summary.member_blocks import member_blocks, options_behind
-from etcdpilot.model.reports.log_events import RecentLog
+from etcdpilot.model.reports.logs import RecentLog
 from etcdpilot.model.reports.member_blocks import (
     LogExcerpt,
     MemberBlock,

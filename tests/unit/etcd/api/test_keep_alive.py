@@ -6,7 +6,7 @@ from unittest.mock import AsyncMock, Mock
 
 import pytest
 
-from etcdpilot.etcd.api import keep_alive
+from etcdpilot.etcd.api import leases
 from etcdpilot.etcd.transport.channels import SETTINGS
 from etcdpilot.model.etcd.answers import Lease
 from tests.unit.virtual_time import VirtualTime
@@ -17,7 +17,7 @@ TTL = 20
 @pytest.mark.parametrize("renewals", [0, 2])
 def test_a_lease_is_lost_before_etcd_can_let_it_expire(monkeypatch, renewals):
     clock = VirtualTime()
-    monkeypatch.setattr(keep_alive, "now", clock.monotonic)
+    monkeypatch.setattr(leases, "now", clock.monotonic)
     expiries = []
 
     async def answer_slowly(*_, **__):
@@ -30,7 +30,7 @@ def test_a_lease_is_lost_before_etcd_can_let_it_expire(monkeypatch, renewals):
     async def hold():
         stream = Mock(write=AsyncMock(), read=answer_slowly)
         calls = Mock(spawn=asyncio.create_task, stream=lambda *_: nullcontext(stream))
-        async with keep_alive.KeptLease(calls, AsyncMock(grant=answer_slowly), TTL) as lease:
+        async with leases.KeptLease(calls, AsyncMock(grant=answer_slowly), TTL) as lease:
             await lease.lost.wait()
 
     clock.run(hold())

@@ -25,7 +25,7 @@ from etcdpilot.etcd.api import responses
 from etcdpilot.etcd.endpoints import Endpoint
 from etcdpilot.hosts.connection.login import SshLogin
 from etcdpilot.hosts.connection.login_failures import quoted, unreachable
-from etcdpilot.hosts.connection.running_script import read_all
+from etcdpilot.hosts.connection.shell import read_all
 from etcdpilot.hosts.consumer_host import ConsumerHost, ThisMachine
 from etcdpilot.hosts.interface import HostFacts
 from etcdpilot.hosts.setup import look as look_script

@@ -12,7 +12,7 @@ from etcdpilot.hosts.connection.root_shell import (
     ROOT_OUT,
     Greeting,
 )
-from etcdpilot.hosts.connection.running_script import RunningScript, read_all
+from etcdpilot.hosts.connection.shell import RunningScript, read_all
 from etcdpilot.hosts.lock import lock_state
 from etcdpilot.model.errors import HostFailed
 from etcdpilot.model.state.locks import HeldBy

@@ -24,7 +24,7 @@ from etcdpilot.model.steps.restore_steps import (
 from etcdpilot.model.steps.space_steps import CompactHistory, DefragmentMember
 from etcdpilot.model.steps.step_facts import DataEffect
 from etcdpilot.model.steps.steps import MoveData, MoveDataAside, RenameData, StartMembers
-from etcdpilot.observing.members.membership import membership
+from etcdpilot.observing.members.signs import membership
 from etcdpilot.planning.checks import stops
 from etcdpilot.planning.checks.proof import planned_steps
 from etcdpilot.workflows.change import gate

@@ -1,6 +1,6 @@
 """The admission of pods by a ResourceQuota, with the messages of the API server."""
 
-from etcdpilot.kube.errors import KubeForbidden
+from etcdpilot.kube.interface import KubeForbidden
 from etcdpilot.model.spec.pods import amount
 from lab.generators.simulate.world.kubernetes.objects import NAMESPACE, SERVER, name_of
 

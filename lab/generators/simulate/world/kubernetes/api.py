@@ -2,8 +2,7 @@
 
 from contextlib import closing, contextmanager
 
-from etcdpilot.kube.errors import KubeConflict, KubeRejected, KubeUnreachable
-from etcdpilot.kube.interface import ExecOutcome
+from etcdpilot.kube.interface import ExecOutcome, KubeConflict, KubeRejected, KubeUnreachable
 from etcdpilot.model.spec.pods import DATA_LABEL
 from lab.generators.simulate.world.disk import READING, WRITING
 from lab.generators.simulate.world.host import NotSimulated, restored_data

@@ -4,7 +4,7 @@ import json
 import re
 from datetime import UTC, datetime
 
-from etcdpilot.kube.errors import KubeConflict, KubeNotFound
+from etcdpilot.kube.interface import KubeConflict, KubeNotFound
 
 SERVER = "https://192.0.2.1:6443"
 NAMESPACE = "etcd"

@@ -9,19 +9,21 @@ from functools import lru_cache, partial
 
 from msgspec.structs import astuple
 
+from etcdpilot.features.confd.settings import FALSE, TRUE
 from etcdpilot.features.confd.templates import gojson
 from etcdpilot.features.confd.templates.gotime import time_value
 from etcdpilot.features.confd.templates.tree import KeyTree, base, dir_
 from etcdpilot.features.confd.templates.world import TemplateEnvironment
-from etcdpilot.features.confd.values import FALSE, TRUE
-from etcdpilot.libs.gotemplate import kinds
+from etcdpilot.libs.gotemplate import values
 from etcdpilot.libs.gotemplate.errors import FunctionError
 from etcdpilot.libs.gotemplate.fmt import sprint
 from etcdpilot.libs.gotemplate.functions import function, functions
-from etcdpilot.libs.gotemplate.kinds import Func, GoType, Kind, pointer_to, slice_of, struct_type
 from etcdpilot.libs.gotemplate.string_literals import REPLACEMENT, is_escaped_byte, quote
 from etcdpilot.libs.gotemplate.values import (
+    Func,
     GoStruct,
+    GoType,
+    Kind,
     Mapped,
     Pointer,
     Sequenced,
@@ -30,25 +32,28 @@ from etcdpilot.libs.gotemplate.values import (
     anything,
     from_bytes,
     joined,
+    pointer_to,
+    slice_of,
     sorted_keys,
     string_map,
     strings,
+    struct_type,
     to_bytes,
     truth,
     wrapped,
 )
 
-KV_PAIR = struct_type("memkv.KVPair", (("Key", kinds.STRING), ("Value", kinds.STRING)))
+KV_PAIR = struct_type("memkv.KVPair", (("Key", values.STRING), ("Value", values.STRING)))
 KV_PAIRS = GoType("memkv.KVPairs", Kind.SLICE, named=True, elem=KV_PAIR)
 _PAIRS = slice_of(KV_PAIR)
 _NUMBERS = (
-    ("Target", kinds.STRING),
-    ("Port", kinds.UINT16),
-    ("Priority", kinds.UINT16),
-    ("Weight", kinds.UINT16),
+    ("Target", values.STRING),
+    ("Port", values.UINT16),
+    ("Priority", values.UINT16),
+    ("Weight", values.UINT16),
 )
 SRV = struct_type("net.SRV", _NUMBERS)
-_STRINGS = slice_of(kinds.STRING)
+_STRINGS = slice_of(values.STRING)
 
 # No honest template counts further; it would fill the memory.
 _LONGEST_SEQUENCE = 10_000_000
@@ -125,7 +130,7 @@ def _services(world: TemplateEnvironment, service: str, protocol: str, name: str
     records = []
     # confd sorts by a text, with the numbers one after the other.
     for target, *numbers in sorted(answers, key=lambda fields: "".join(map(str, fields))):
-        record = GoStruct(SRV, (target, *(Typed(kinds.UINT16, each) for each in numbers)))
+        record = GoStruct(SRV, (target, *(Typed(values.UINT16, each) for each in numbers)))
         records.append(Pointer(pointer_to(SRV), record))
     return Sequenced(slice_of(pointer_to(SRV)), records)
 
@@ -196,13 +201,13 @@ def _quotient(left: int, right: int) -> int:
 
 
 def _int(number: int) -> int:
-    return wrapped(kinds.INT, number)
+    return wrapped(values.INT, number)
 
 
 def _sequence(first: int, last: int) -> Sequenced:
     if last - first >= _LONGEST_SEQUENCE:
         raise FunctionError(f"seq of more than {_LONGEST_SEQUENCE} numbers")
-    return Sequenced(slice_of(kinds.INT), range(first, last + 1))
+    return Sequenced(slice_of(values.INT), range(first, last + 1))
 
 
 _PURE: Mapping[str, Func] = {

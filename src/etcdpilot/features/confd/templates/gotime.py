@@ -5,9 +5,8 @@ import re
 from collections.abc import Callable
 from datetime import UTC, datetime
 
-from etcdpilot.libs.gotemplate import kinds
-from etcdpilot.libs.gotemplate.kinds import Func, GoType, Kind
-from etcdpilot.libs.gotemplate.values import GoStruct, Typed, Value
+from etcdpilot.libs.gotemplate import values
+from etcdpilot.libs.gotemplate.values import Func, GoStruct, GoType, Kind, Typed, Value
 
 _FIRST_HALF = ("January", "February", "March", "April", "May", "June")
 _MONTHS = (*_FIRST_HALF, "July", "August", "September", "October", "November", "December")
@@ -91,7 +90,7 @@ def _method(ask: Callable[..., Value], *parameters: GoType) -> Func:
 
 _METHODS = {
     "String": _method(lambda at: format_time(at, "2006-01-02 15:04:05.999999999 -0700 MST")),
-    "Format": _method(format_time, kinds.STRING),
+    "Format": _method(format_time, values.STRING),
     "Year": _method(lambda at: at.year),
     "Month": _method(lambda at: Typed(_MONTH, at.month)),
     "Day": _method(lambda at: at.day),
@@ -101,11 +100,13 @@ _METHODS = {
     "Nanosecond": _method(lambda at: at.microsecond * 1000),
     "YearDay": _method(lambda at: at.timetuple().tm_yday),
     "Weekday": _method(lambda at: Typed(_WEEKDAY, at.isoweekday() % 7)),
-    "Unix": _method(lambda at: Typed(kinds.INT64, int(at.timestamp()))),
-    "UnixNano": _method(lambda at: Typed(kinds.INT64, int(at.timestamp() * 1_000_000) * 1000)),
+    "Unix": _method(lambda at: Typed(values.INT64, int(at.timestamp()))),
+    "UnixNano": _method(lambda at: Typed(values.INT64, int(at.timestamp() * 1_000_000) * 1000)),
     "UTC": _method(lambda at: time_value(at.astimezone(UTC))),
 }
-TIME = GoType("time.Time", Kind.STRUCT, named=True, fields=(("wall", kinds.ANY),), methods=_METHODS)
+TIME = GoType(
+    "time.Time", Kind.STRUCT, named=True, fields=(("wall", values.ANY),), methods=_METHODS
+)
 
 
 def time_value(at: datetime) -> GoStruct:

@@ -12,7 +12,7 @@ from etcdpilot.drivers.chart_pods import ChartPods, ready_names
 from etcdpilot.etcd.client import CoreClient
 from etcdpilot.hosts.concurrency import gather_all
 from etcdpilot.hosts.data_directory.member_data import MemberData
-from etcdpilot.kube.errors import KubeFailed
+from etcdpilot.kube.interface import KubeFailed
 from etcdpilot.kube.objects import name_of, part
 from etcdpilot.model.advice import Remedy
 from etcdpilot.model.errors import EtcdpilotError, Refused

@@ -20,8 +20,7 @@ from etcdpilot.model.etcd.revisions import BUMP, revision_by_clock
 from etcdpilot.model.next_step import Repair
 from etcdpilot.model.reports.connections import LostMemberProbes
 from etcdpilot.model.reports.copies import CopyKind, DataCopy
-from etcdpilot.model.state.old_logs import LogEnd
-from etcdpilot.model.state.restore_record import RestoreSource
+from etcdpilot.model.state.restore_record import LogEnd, RestoreSource
 from etcdpilot.workflows.backup import source_choice
 from etcdpilot.workflows.backup.survivors import SalvagedCopies
 from etcdpilot.workflows.context.inventory import Inventory
