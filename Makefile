@@ -200,6 +200,7 @@ faults-sequences-hosts: $(STAMP) lab
 	@$(BIN)/python lab/bin/sequences --seed $(SEED) --runs 20 --hosts
 	@$(BIN)/python lab/bin/sequences --seed $(SEED) --runs 20 --hosts --copies
 	@$(BIN)/python lab/bin/sequences --seed $(SEED) --runs 20 --hosts --regret
+	@$(BIN)/python lab/bin/sequences --seed $(SEED) --runs 20 --hosts --regret --without-file
 
 # ONLY="apply up" selects benchmarks, AGAIN=yes ignores their stored results, and OPTIONS are passed to each.
 BENCH = $(BIN)/python -m bench $(ONLY) $(if $(AGAIN),--again) --options="$(if $(ROUNDS),--rounds $(ROUNDS)) $(OPTIONS)"

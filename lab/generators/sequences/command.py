@@ -20,7 +20,12 @@ from lab.generators.sequences.copies import CopiesRunner, has_releases, is_about
 from lab.generators.sequences.drawing import draw
 from lab.generators.sequences.drawing_copies import draw_copies
 from lab.generators.sequences.places import HostsPlace, LocalPlace, Place
-from lab.generators.sequences.regrets import RegretRunner, draw_regret, is_about_regret
+from lab.generators.sequences.regrets import (
+    RegretRunner,
+    draw_regret,
+    draw_regret_without_file,
+    is_about_regret,
+)
 from lab.generators.sequences.running import Run, Runner, run
 from lab.generators.sequences.sequence import MOST_MEMBERS, Sequence, shorter
 from lab.hosts.etcd_binaries import etcd_folder
@@ -48,6 +53,8 @@ def run_at(place: Place, sequence: Sequence) -> Run:
 
 
 def drawn(seed: int, arguments: argparse.Namespace) -> Sequence:
+    if arguments.without_file:
+        return draw_regret_without_file(seed)
     if arguments.regret:
         return draw_regret(seed)
     if arguments.copies:
@@ -157,6 +164,7 @@ def command(arguments: argparse.Namespace) -> int:
     seeds = range(arguments.seed, arguments.seed + arguments.runs)
     prefix = f"{place}-copies" if arguments.copies else place
     prefix = f"{place}-regret" if arguments.regret else prefix
+    prefix = f"{prefix}-without-file" if arguments.without_file else prefix
     regrets = Counter[tuple[str, str]]()
     chosen = [(f"{prefix}-{seed}", seed, drawn(seed, arguments)) for seed in seeds]
     if arguments.replay:
@@ -164,8 +172,9 @@ def command(arguments: argparse.Namespace) -> int:
             (Path(file).stem, 0, Sequence.parse(Path(file).read_text()))
             for file in arguments.replay
         ]
-    if not arguments.hosts and any(sequence.variant.adopted for *_, sequence in chosen):
-        sys.exit("An adopted cluster needs --hosts.")
+    variants = (sequence.variant for *_, sequence in chosen)
+    if not arguments.hosts and any(each.adopted or each.without_file for each in variants):
+        sys.exit("A cluster that somebody else has installed needs --hosts.")
     with attempts(hosts=arguments.hosts) as attempt:
         for name, seed, sequence in chosen:
             if arguments.release not in ("", sequence.release) or not is_possible(sequence):
@@ -244,6 +253,11 @@ def asked() -> argparse.Namespace:
         "--regret", action="store_true", help="short sequences with a mistake, and the way back"
     )
     parser.add_argument(
+        "--without-file",
+        action="store_true",
+        help="with --hosts and --regret: members in the units of other tools, selected with --host",
+    )
+    parser.add_argument(
         "--release", default="", help="run only sequences that begin with this release of etcd"
     )
     parser.add_argument(
@@ -278,4 +292,7 @@ def asked() -> argparse.Namespace:
     parser.add_argument(
         "--replay", nargs="+", metavar="FILE", help="run the sequences of these files"
     )
-    return parser.parse_args()
+    arguments = parser.parse_args()
+    if arguments.without_file and not (arguments.regret and arguments.hosts):
+        parser.error("--without-file needs --hosts and --regret")
+    return arguments

@@ -96,7 +96,8 @@ class Machines(ABC):
         self.stop(names)
         for name in names:
             self.lost[name] = self.writes(name)
-            self.shell(name, cutting_off_guard(self.marker(name)))
+            marker = self.marker(name)  # members that somebody else has installed have no guard
+            self.shell(name, f"test ! -e {marker} || {cutting_off_guard(marker)}")
             self.switch_off(name)
 
     def bring_back(self, name: str) -> None:

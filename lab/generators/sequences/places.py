@@ -29,10 +29,13 @@ from lab.hosts.site import Site
 from lab.support.crash_injection import WITH_CRASH
 from lab.support.etcd_versions import Etcd
 from lab.support.local.changing import Cluster
+from lab.support.regret.stories import in_place
 from lab.support.waits import until
 
 BOOT = 120.0
 LINES = 40  # of a member's log that are kept with a failure
+KEYS = {"CACERT": "ca.crt", "CERT": "client.crt", "KEY": "client.key"}
+SAVED = "saved.db"  # the backup of a cluster without a cluster file
 Undo = Callable[[], object]
 
 FILE = """\
@@ -138,6 +141,10 @@ class Place(ABC):
         """Let half a minute pass for the locks of controllers that were killed or suspended, so
         that others can take them over."""
 
+    def as_typed(self, words: Words) -> Words:
+        """The command that does the same here, with the options that select the cluster."""
+        return words
+
     def second_controller(self) -> Path:
         """The folder of another controller of the same cluster."""
         return self.folder
@@ -187,10 +194,9 @@ class Place(ABC):
         self, agreed: ExpectedState, *words: str, login: str = "", certificate: Path | None = None
     ) -> str:
         """The output of etcdctl; empty if it failed. By default, it has etcdpilot's certificate."""
-        keys = {"CACERT": "ca.crt", "CERT": "client.crt", "KEY": "client.key"}
         access = {"ETCDCTL_API": "3"}
         if self.variant.tls:
-            access |= {f"ETCDCTL_{name}": str(self.state / file) for name, file in keys.items()}
+            access |= {f"ETCDCTL_{name}": str(self.state / file) for name, file in KEYS.items()}
         if certificate:
             key = certificate.with_suffix(".key")
             access |= {"ETCDCTL_CERT": str(certificate), "ETCDCTL_KEY": str(key)}
@@ -302,7 +308,6 @@ class HostsPlace(Place):
     removed. The others are built for each sequence."""
 
     name = "prod"
-    confirmed = ("--yes", "--yes-i-mean", "prod")
 
     def __init__(self, stages: SavedClusters) -> None:
         self.stages = stages
@@ -311,23 +316,55 @@ class HostsPlace(Place):
 
     def start(self, sequence: Sequence) -> None:
         self.variant, self.data = sequence.variant, "/var/lib/etcd"
-        if self.variant.adopted:
+        if self.variant.without_file:
+            self.install_without_file(sequence)
+        elif self.variant.adopted:
             self.adopt(sequence)
         elif self.variant.tls:
             self.copy_saved_cluster(sequence)
         else:
             self.build_without_tls(sequence)
         self.folder, self.file, self.state = self.site.folder, self.site.file, self.site.state
+        if self.variant.without_file:
+            self.state = self.keys
         if self.variant.auth:
             self.site.write(self.file.read_text() + AUTH).apply()
 
-    def adopt(self, sequence: Sequence) -> None:
-        layout = replace(LAYOUTS[self.variant.adopted], members="etcd-{number}")
+    def install(self, sequence: Sequence, kind: str) -> foreign_layouts.Layout:
+        """Install and start the members as another tool does."""
+        layout = replace(LAYOUTS[kind], members="etcd-{number}")
         self.site, self.data = self.stages.begin_empty(), layout.data
         hosts, folder = self.site.lab.all_hosts, etcd_folder() / sequence.release
         members, later = hosts[: sequence.members], hosts[sequence.members :]
         foreign_layouts.build(members, layout, Etcd(sequence.release, folder), later=later, first=0)
-        words = ("adopt", *(host.address for host in members))
+        self.addresses = [host.address for host in members]
+        return layout
+
+    def install_without_file(self, sequence: Sequence) -> None:
+        """The judge gets a member's certificate, in a folder that etcdpilot does not know."""
+        layout = self.install(sequence, self.variant.without_file)
+        self.keys = self.site.folder / "keys-of-the-judge"
+        self.keys.mkdir(parents=True)
+        if layout.certificates:
+            paths = (layout.authority[0], *layout.certificates[0])
+            for name, path in zip(KEYS.values(), paths, strict=True):
+                (self.keys / name).write_text(self.host("etcd-0").read(path))
+
+    def as_typed(self, words: Words) -> Words:
+        if not self.variant.without_file:
+            return words
+        if words == ("backup", "save"):
+            words = (*words, SAVED)
+        selection = () if "--host" in words else ("--host", ",".join(self.addresses))
+        return (*in_place(words, SAVED), *selection)
+
+    @property
+    def confirmed(self) -> Words:
+        return ("--yes",) if self.variant.without_file else ("--yes", "--yes-i-mean", self.name)
+
+    def adopt(self, sequence: Sequence) -> None:
+        self.install(sequence, self.variant.adopted)
+        folder, words = etcd_folder() / sequence.release, ("adopt", *self.addresses)
         until(lambda: is_adopted_at_work(self.site.run(*words, code=None)), BOOT)
         described = self.site.run(*words).stdout
         section = re.search(r"(?m)^etcd:.*\n(?: .*\n)*", described)
@@ -365,7 +402,8 @@ class HostsPlace(Place):
         return [f"{self.scheme}://{each}:2379" for each in (*addresses, move_to(self.site))]
 
     def client_url(self, name: str) -> str:
-        moved = name == "etcd-1" and f"host: {move_to(self.site)}" in self.file.read_text()
+        moved = name == "etcd-1" and self.file.exists()
+        moved = moved and f"host: {move_to(self.site)}" in self.file.read_text()
         return self.endpoints()[-1 if moved else number_of(name)]
 
     def log_tails(self) -> str:

@@ -6,11 +6,11 @@ from random import Random
 
 from lab.generators.sequences.copies import CopiesRunner
 from lab.generators.sequences.drawing_copies import RELEASES
-from lab.generators.sequences.places import BOOT, Place, interrupted_command
+from lab.generators.sequences.places import BOOT, LAYOUTS, Place, interrupted_command
 from lab.generators.sequences.running import PATIENCE, Run, Violation
 from lab.generators.sequences.sequence import Command, ExpectedState, Sequence, Variant, Words
 from lab.support.regret.judge import PREFIX, VERBS, Held, Irreversible, Output, RegretJudge
-from lab.support.regret.stories import BY_HAND, draw_story
+from lab.support.regret.stories import BY_HAND, draw_story, draw_story_without_file
 from lab.support.waits import until
 
 JOURNAL_LINES_OF_RESTORE = 24
@@ -20,6 +20,14 @@ def draw_regret(seed: int) -> Sequence:
     chance = Random(f"regret {seed}")
     commands = tuple(Command(tuple(line.split())) for line in draw_story(chance, 3))
     variant = Variant(tls=chance.random() < 0.4, auth=chance.random() < 0.25)
+    return Sequence(chance.choice(RELEASES), 3, commands, variant)
+
+
+def draw_regret_without_file(seed: int) -> Sequence:
+    chance = Random(f"regret without file {seed}")
+    commands = tuple(Command(tuple(line.split())) for line in draw_story_without_file(chance, 3))
+    layout = chance.choice(("debian", "etcd-conf", "etcdadm"))
+    variant = Variant(tls=bool(LAYOUTS[layout].certificates), without_file=layout)
     return Sequence(chance.choice(RELEASES), 3, commands, variant)
 
 
@@ -69,7 +77,8 @@ class RealRegret(RegretJudge):
 
     def type_and_kill(self, words: Words, percent: int) -> Output:
         moment = f"after:{1 + percent * JOURNAL_LINES_OF_RESTORE // 100}"
-        code, text = self.place.run(interrupted_command(moment, *self.confirmed(words)), PATIENCE)
+        words = self.place.as_typed(self.confirmed(words))
+        code, text = self.place.run(interrupted_command(moment, *words), PATIENCE)
         self.runner.note(words, code, text)
         self.place.time_passes()
         return Output(code, text)

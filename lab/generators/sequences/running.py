@@ -300,6 +300,7 @@ class Runner:
         return found
 
     def type(self, words: Words) -> tuple[int | None, str]:
+        words = self.place.as_typed(words)
         code, output = self.place.run(run_etcdpilot(*words), PATIENCE)
         self.note(words, code, output)
         return code, output

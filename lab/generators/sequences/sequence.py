@@ -9,7 +9,9 @@
     upgrade 3.6.18
       in step 4 + 50 ms: kill controller
 
-The first lines describe the cluster. `with auth`, `without tls` and `adopted LAYOUT` are optional.
+The first lines describe the cluster. `with auth`, `without tls`, `adopted LAYOUT` and
+`without file LAYOUT` are optional.
+
 Each command has a line. Below it are the faults that begin while it runs, each with its moment.
 Steps have the numbers that the command prints. `before step 2`: step 2 was announced, but has not
 begun. `after step 2`: it is done, but this is not recorded yet. `at 300 ms`: 300 ms after the start
@@ -84,15 +86,18 @@ class Command:
 
 @dataclass(frozen=True, slots=True)
 class Variant:
-    """`adopted`: a key of `places.LAYOUTS`, if etcdpilot has not built the cluster."""
+    """`adopted` or `without_file` is a key of `places.LAYOUTS`, if somebody else has built it."""
 
     tls: bool = True
     auth: bool = False
     adopted: str = ""
+    without_file: str = ""
 
     def lines(self) -> Iterator[str]:
         if self.adopted:
             yield f"adopted {self.adopted}"
+        if self.without_file:
+            yield f"without file {self.without_file}"
         if not self.tls:
             yield "without tls"
         if self.auth:
@@ -129,6 +134,8 @@ class Sequence:
                     members = int(number)
                 case ["adopted", layout]:
                     variant = replace(variant, adopted=layout)
+                case ["without", "file", layout]:
+                    variant = replace(variant, without_file=layout)
                 case ["without", "tls"]:
                     variant = replace(variant, tls=False)
                 case ["with", "auth"]:

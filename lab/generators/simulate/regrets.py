@@ -10,7 +10,7 @@ from lab.generators.simulate.copies import ALL_HOSTS, VARIANTS
 from lab.generators.simulate.drawing import Action, Sequence
 from lab.generators.simulate.user import Harm
 from lab.support.regret.judge import PREFIX, VERBS, Held, Irreversible, Output, RegretJudge
-from lab.support.regret.stories import BY_HAND, draw_story
+from lab.support.regret.stories import BY_HAND, draw_story, in_place
 
 MOMENTS_OF_RESTORE = 80
 OWN_KEY = re.compile(rb"%b\d+" % PREFIX.encode())  # it is written once
@@ -104,18 +104,6 @@ def held(store, **more):
     writes = (str(bit) for bit in range(store.writes.bit_length()) if store.writes >> bit & 1)
     keys = (f"{key}={each.value}" for key, each in store.keys.items() if OWN_KEY.fullmatch(key))
     return Held(frozenset(writes), frozenset(keys), revision=store.revision, **more)
-
-
-def in_place(words, backup):
-    """Return the command that does the same for members without a cluster file."""
-    match words:
-        case ("restore", "latest", *rest):
-            return ("restore", backup, *rest, "--yes")
-        case ("restore", *rest):
-            return ("restore", *rest, "--yes")
-        case ("recover", "quorum" | "data", *rest):
-            return ("repair", "--rebuild", *rest)
-    return words
 
 
 class SimulatedRegret(RegretJudge):

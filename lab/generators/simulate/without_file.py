@@ -21,7 +21,7 @@ from lab.generators.simulate.drawing import (
 )
 from lab.generators.simulate.site import SAVED
 from lab.generators.simulate.variants import ALL_HOSTS, NEW, OLD, ONE_HOST, Variant
-from lab.support.regret.stories import draw_story
+from lab.support.regret.stories import draw_story_without_file
 
 SELECTIONS = {ALL_HOSTS: 7, ONE_HOST: 2, "--endpoints": 1}
 # Few, because each process builds each of them once.
@@ -107,11 +107,9 @@ def in_place(action):
 
 
 def draw_regret_without_file(seed):
-    """A rebuild in place cannot be cancelled, so the person finishes it."""
     chance = random.Random(f"regret without file {seed}")
     variant = replace(weighted(chance, VARIANTS), selection=ALL_HOSTS)
-    lines = draw_story(chance, variant.members)
-    lines = ["mistake 0 restore latest" if each == "cancel" else each for each in lines]
+    lines = draw_story_without_file(chance, variant.members)
     if "type backup save" in lines and chance.random() < MOSTLY:
         lines.insert(lines.index("type backup save"), f"copy {SAVED} etcd-{chance.randrange(3)}")
     if chance.random() < 0.15:

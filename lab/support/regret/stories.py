@@ -175,3 +175,21 @@ def draw_story(chance: Random, members: int, *, has_shell: bool = True) -> list[
     names = chance.sample([f"etcd-{number}" for number in range(members)], members)
     cast = Cast(chance, " ".join(names[: members // 2]), " ".join(names[members // 2 :]))
     return [f"story {story.__name__.replace('_', ' ')}", *story(cast), *afterwards(cast)]
+
+
+def draw_story_without_file(chance: Random, members: int) -> list[str]:
+    """A rebuild in place cannot be cancelled, so the person finishes it."""
+    lines = draw_story(chance, members)
+    return [f"mistake 0 {RESTORE}" if each == "cancel" else each for each in lines]
+
+
+def in_place(words: tuple[str, ...], backup: str) -> tuple[str, ...]:
+    """Return the command that does the same for members without a cluster file."""
+    match words:
+        case ("restore", "latest", *rest):
+            return ("restore", backup, *rest, "--yes")
+        case ("restore", *rest):
+            return ("restore", *rest, "--yes")
+        case ("recover", "quorum" | "data", *rest):
+            return ("repair", "--rebuild", *rest)
+    return words
