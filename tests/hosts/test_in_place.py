@@ -8,7 +8,7 @@ import pytest
 from etcdpilot.diagnosing.wording.option_edits import change_options, target_of
 from etcdpilot.model.edits import AccessEdit, Rejoin
 from etcdpilot.model.errors import Busy, ClusterFailed, Refused
-from etcdpilot.model.plans.runs import Done
+from etcdpilot.model.plans.events import Done
 from etcdpilot.model.selection import HostsAsked
 from etcdpilot.workflows.context.over_ssh import through_hosts
 from etcdpilot.workflows.members.in_place import change_for, correct_in_place, unfinished_edits

@@ -6,7 +6,7 @@ from contextlib import suppress
 from typing import Protocol
 
 from etcdpilot.model.errors import EtcdpilotError, LockLost, StalePlanError
-from etcdpilot.model.plans import runs
+from etcdpilot.model.plans import events
 from etcdpilot.model.plans.plans import Plan, PlannedStep
 from etcdpilot.model.plans.runs import out_of_service
 from etcdpilot.model.state.locks import Progress
@@ -15,7 +15,7 @@ from etcdpilot.model.steps.step_facts import Trait
 from etcdpilot.model.steps.steps import StartMembers, Step
 from etcdpilot.observing.clock import Clock
 
-ShowWaiting = Callable[[runs.Waiting], None]
+ShowWaiting = Callable[[events.Waiting], None]
 
 
 class Executor(Protocol):
@@ -49,7 +49,7 @@ async def carry_out(
     executor: Executor,
     require_going_on: Callable[[int, int], None] | None = None,
     show: ShowWaiting = lambda event: None,
-) -> AsyncGenerator[runs.Event]:
+) -> AsyncGenerator[events.Event]:
     """Carry out the steps one by one. Stops if one fails, or if the cluster is not as it expects.
     Then only later steps that undo an earlier one are carried out.
 
@@ -57,7 +57,7 @@ async def carry_out(
     Refused if a user has asked to stop. Events between steps are yielded, and `show` gets those
     during a step.
     """
-    yield runs.Planned(len(plan.steps))
+    yield events.Planned(len(plan.steps))
     for number, planned in enumerate(plan.steps, 1):
         not_voting = out_of_service(plan, planned)
         progress = Progress(number, len(plan.steps), planned.step.title, not_voting)
@@ -67,7 +67,7 @@ async def carry_out(
             executor.note("stale", planned.step, f"relied on {planned.relies_on}, saw {observed}")
             async for event in undo(plan, number - 1, executor, show):
                 yield event
-            yield runs.PlanBecameStale(number, planned.step, planned.relies_on, observed)
+            yield events.PlanBecameStale(number, planned.step, planned.relies_on, observed)
             return
         try:
             async for event in execute(number, planned.step, executor, show):
@@ -82,7 +82,7 @@ async def carry_out(
 
 async def undo(
     plan: Plan, tried: int, executor: Executor, show: ShowWaiting
-) -> AsyncIterator[runs.Event]:
+) -> AsyncIterator[events.Event]:
     """After a failure, carry out the remaining steps that undo an earlier one (AFTER_FAILURE).
 
     The first `tried` steps are skipped, and if that is 0, there is nothing to undo. Errors only go
@@ -141,18 +141,18 @@ def only_prepares(planned: PlannedStep) -> bool:
 
 async def execute(
     number: int, step: Step, executor: Executor, show: ShowWaiting
-) -> AsyncIterator[runs.Event]:
+) -> AsyncIterator[events.Event]:
     """Carry out one step, and write its beginning and its result to the journal."""
     executor.note("started", step)
     began = executor.clock.monotonic()
-    yield runs.Started(number, step)
+    yield events.Started(number, step)
     try:
         problem = await executor.execute(
-            step, lambda awaited: show(runs.Waiting(number, step, awaited))
+            step, lambda awaited: show(events.Waiting(number, step, awaited))
         )
     except EtcdpilotError as error:
         executor.note("failed", step, error.what)
-        yield runs.Failed(number, step, error.what, isinstance(error, StalePlanError))
+        yield events.Failed(number, step, error.what, isinstance(error, StalePlanError))
         raise
     executor.note("done", step, problem or "")
-    yield runs.Done(number, step, executor.clock.monotonic() - began, problem or "")
+    yield events.Done(number, step, executor.clock.monotonic() - began, problem or "")

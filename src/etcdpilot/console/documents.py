@@ -23,8 +23,8 @@ from etcdpilot.model.state.membership import Membership
 if TYPE_CHECKING:  # most commands that import this module need neither plans nor steps
     from etcdpilot.model.findings import Finding
     from etcdpilot.model.next_step import NextStep
+    from etcdpilot.model.plans.events import Event
     from etcdpilot.model.plans.plans import Plan, Refusal
-    from etcdpilot.model.plans.runs import Event
     from etcdpilot.model.reports.backups import Backups
     from etcdpilot.model.reports.health_answers import Health
     from etcdpilot.model.reports.status import MemberRow, Status

@@ -37,7 +37,7 @@ from etcdpilot.state.directory import LockedState
 from etcdpilot.state.lock import user
 
 if TYPE_CHECKING:
-    from etcdpilot.model.plans.runs import Event
+    from etcdpilot.model.plans.events import Event
 
 FOLDER = "runs"
 KEPT = 200
@@ -79,7 +79,7 @@ class RunRecord:
         self._write("run", command=self.command, by=user())
 
     def note(self, event: Event) -> None:
-        from etcdpilot.model.plans.runs import Done, Failed, PlanBecameStale, Started, Waiting
+        from etcdpilot.model.plans.events import Done, Failed, PlanBecameStale, Started, Waiting
 
         match event:
             case Started(number):

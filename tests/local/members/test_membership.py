@@ -12,8 +12,8 @@ from pathlib import Path
 
 import pytest
 
+from etcdpilot.model.plans.events import PlanBecameStale
 from etcdpilot.model.plans.plans import Plan
-from etcdpilot.model.plans.runs import PlanBecameStale
 from etcdpilot.model.steps.steps import RestartMember
 from etcdpilot.planning.checks import proof
 from etcdpilot.workflows.change import operations, planning_input

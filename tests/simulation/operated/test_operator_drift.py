@@ -3,7 +3,7 @@
 import pytest
 
 from etcdpilot.kube.interface import KubeForbidden
-from etcdpilot.model.plans.runs import Started
+from etcdpilot.model.plans.events import Started
 from etcdpilot.model.state.drift import WRITTEN_ANNOTATION
 from etcdpilot.state.runs import RunRecord
 from lab.generators.simulate import drift

@@ -24,8 +24,8 @@ from copy import replace
 
 from etcdpilot.applying.engine import carry_out
 from etcdpilot.model.errors import ClusterFailed
+from etcdpilot.model.plans.events import Done, Failed, PlanBecameStale
 from etcdpilot.model.plans.plans import Plan
-from etcdpilot.model.plans.runs import Done, Failed, PlanBecameStale
 from etcdpilot.model.spec.cluster import ClusterSpec
 from tests.support.doubles.simulated_cluster import SimulatedCluster
 from tests.support.doubles.simulated_trust import SimulatedTlsCluster

@@ -10,8 +10,7 @@ import pytest
 from etcdpilot.applying.engine import carry_out
 from etcdpilot.console.changing.plans import ProgressPrinter
 from etcdpilot.model.errors import ClusterFailed, EtcdpilotError, LockLost, Refused
-from etcdpilot.model.plans.plans import Plan
-from etcdpilot.model.plans.runs import (
+from etcdpilot.model.plans.events import (
     Done,
     Event,
     Failed,
@@ -20,6 +19,7 @@ from etcdpilot.model.plans.runs import (
     Started,
     Waiting,
 )
+from etcdpilot.model.plans.plans import Plan
 from etcdpilot.model.state.locks import Progress
 from etcdpilot.model.state.membership import Membership, MemberState
 from etcdpilot.model.steps.consumer_steps import PauseFailover, ResumeFailover

@@ -26,7 +26,7 @@ from etcdpilot.model.losses import (
     LossCause,
     LossReport,
 )
-from etcdpilot.model.plans.runs import Done, Failed, Planned
+from etcdpilot.model.plans.events import Done, Failed, Planned
 from etcdpilot.model.state.restore_record import GivenUpCopy
 from etcdpilot.model.steps.steps import RestartMember
 from etcdpilot.workflows.repair.loop import continue_killed_repair

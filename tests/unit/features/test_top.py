@@ -17,8 +17,8 @@ from etcdpilot.features.dashboard.readings import readings_between
 from etcdpilot.features.top.command import activity, document_of
 from etcdpilot.features.top.screen import frame
 from etcdpilot.model.knowledge import Known, Unknown
+from etcdpilot.model.plans.events import Done, Started
 from etcdpilot.model.plans.plans import Plan, PlannedStep
-from etcdpilot.model.plans.runs import Done, Started
 from etcdpilot.model.reports.evidence import Histogram
 from etcdpilot.model.state.membership import Membership
 from etcdpilot.model.steps.steps import RestartMember

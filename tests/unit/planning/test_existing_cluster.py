@@ -25,7 +25,7 @@ from etcdpilot.model.etcd.answers import Alarm, AlarmType
 from etcdpilot.model.etcd.versions import Version
 from etcdpilot.model.knowledge import Known
 from etcdpilot.model.member_refs import retired
-from etcdpilot.model.plans.runs import Started
+from etcdpilot.model.plans.events import Started
 from etcdpilot.model.spec.files import FileObservation
 from etcdpilot.model.state.membership import MemberState
 from etcdpilot.model.state.observation import DataObservation

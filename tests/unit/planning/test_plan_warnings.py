@@ -11,8 +11,8 @@ from etcdpilot.console.changing.dialog import Terminal, confirm_steps
 from etcdpilot.console.changing.plans import ProgressPrinter, plan_text
 from etcdpilot.model.knowledge import Unknown
 from etcdpilot.model.member_refs import retired
+from etcdpilot.model.plans.events import PlanBecameStale
 from etcdpilot.model.plans.plans import FileChange, Plan, PlannedStep, Refusal
-from etcdpilot.model.plans.runs import PlanBecameStale
 from etcdpilot.model.spec.cluster import HostKind
 from etcdpilot.model.spec.files import FileObservation, FileSpec, LeafKey, Text
 from etcdpilot.model.state.membership import Membership, MemberState

@@ -9,8 +9,8 @@ from pathlib import Path
 import pytest
 
 from etcdpilot.model.errors import HostFailed, Refused
+from etcdpilot.model.plans.events import Done, Failed, Planned, Started, Waiting
 from etcdpilot.model.plans.plans import Plan
-from etcdpilot.model.plans.runs import Done, Failed, Planned, Started, Waiting
 from etcdpilot.model.state.membership import Membership, MemberState, Quorum
 from etcdpilot.model.steps.steps import RestartMember
 from etcdpilot.planning.checks.proof import planned_steps

@@ -8,8 +8,8 @@ from pathlib import Path
 import pytest
 
 from etcdpilot.clusterfile.write import LocalMember, local_file
+from etcdpilot.model.plans.events import Event
 from etcdpilot.model.plans.plans import Plan
-from etcdpilot.model.plans.runs import Event
 from etcdpilot.model.reports.status import MemberRow, Status
 from etcdpilot.model.state.membership import Membership, MemberState
 from etcdpilot.model.steps.member_steps import ProbePeer

@@ -29,8 +29,8 @@ from etcdpilot.model.errors import (
     StalePlanError,
 )
 from etcdpilot.model.knowledge import Unknown
+from etcdpilot.model.plans.events import Done, Event, Planned
 from etcdpilot.model.plans.plans import Plan, PlanningInput, Refusal
-from etcdpilot.model.plans.runs import Done, Event, Planned
 from etcdpilot.model.reports.status import Status
 from etcdpilot.model.state.membership import Membership
 from etcdpilot.model.state.observation import EtcdObservation, Marker, Observation

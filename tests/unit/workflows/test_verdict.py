@@ -7,7 +7,7 @@ from copy import replace
 import pytest
 
 from etcdpilot.model.errors import ClusterFailed, LeftUnhealthy
-from etcdpilot.model.plans.runs import Done
+from etcdpilot.model.plans.events import Done
 from etcdpilot.model.state.membership import MemberState
 from etcdpilot.model.steps.member_steps import AddLearner
 from etcdpilot.planning.commands.verdict import verdict

@@ -22,7 +22,7 @@ from etcdpilot.features.operator import status_writer
 from etcdpilot.features.operator.agenda import RoundOrder, RoundResult
 from etcdpilot.features.operator.metrics import OperatorMetrics
 from etcdpilot.kube import api_factory
-from etcdpilot.model.plans.runs import Done, Started
+from etcdpilot.model.plans.events import Done, Started
 from etcdpilot.rendering import pods
 from etcdpilot.state.runs import RunRecord
 from etcdpilot.state.store import ELSEWHERE

@@ -7,7 +7,7 @@ import re
 from datetime import UTC, datetime
 from typing import NamedTuple
 
-from etcdpilot.model.plans.runs import Done, Started
+from etcdpilot.model.plans.events import Done, Started
 from etcdpilot.model.steps.restore_steps import SwitchToRestoredCluster
 from etcdpilot.model.steps.steps import StartMembers
 from lab.generators.simulate import drift

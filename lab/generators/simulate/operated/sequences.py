@@ -10,7 +10,7 @@ from functools import partial
 
 import yaml
 
-from etcdpilot.model.plans.runs import Done, Started
+from etcdpilot.model.plans.events import Done, Started
 from lab.generators.simulate import actions, drift
 from lab.generators.simulate.in_pods import NODES
 from lab.generators.simulate.operated.api import FORBIDDEN_CLASS

@@ -24,8 +24,8 @@ from etcdpilot.model.errors import ClusterFailed, Refused
 from etcdpilot.model.sentences import listed
 
 if TYPE_CHECKING:
+    from etcdpilot.model.plans.events import Event
     from etcdpilot.model.plans.plans import Plan
-    from etcdpilot.model.plans.runs import Event
     from etcdpilot.model.reports.way_back import WayBack
     from etcdpilot.workflows.context.cluster_context import ClusterContext
 

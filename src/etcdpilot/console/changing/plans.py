@@ -21,7 +21,7 @@ from etcdpilot.libs.countdown import time_left
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.etcd.v2_api import ENABLE_V2
 from etcdpilot.model.next_step import ending_with_repair, first_repair
-from etcdpilot.model.plans import runs
+from etcdpilot.model.plans import events
 from etcdpilot.model.plans.plans import FileChange, Plan, Refusal
 from etcdpilot.model.reports.progress import report
 from etcdpilot.model.sentences import listed
@@ -335,28 +335,28 @@ class ProgressPrinter:
         self.last_wait = 0.0
         self.waited_on = ""
 
-    def show(self, event: runs.Event) -> None:
+    def show(self, event: events.Event) -> None:
         """Print what an event of the running plan means, after removing any progress bars."""
         report(None)
         match event:
-            case runs.Planned(steps):
+            case events.Planned(steps):
                 if self.total:
                     self.show_new_plan()
                 self.total = steps
-            case runs.Started(number, step):
+            case events.Started(number, step):
                 if self.terminal:
                     self.in_place(self.name_of(number, step))
-            case runs.Waiting(_, _, on):
+            case events.Waiting(_, _, on):
                 self.wait(on)
-            case runs.Done(number, step, _, problem) if problem:
+            case events.Done(number, step, _, problem) if problem:
                 self.line(marked(False, f"{self.name_of(number, step)}: {clean(problem)}"))
-            case runs.Done(number, step, seconds):
+            case events.Done(number, step, seconds):
                 self.show_done(number, step, seconds)
-            case runs.Failed(number, step, why, needs_new_plan):
+            case events.Failed(number, step, why, needs_new_plan):
                 self.line(marked(False, self.name_of(number, step)))
                 if needs_new_plan:
                     click.echo(clean(f"  {why}"))
-            case runs.PlanBecameStale(number, step, relied_on, observed):
+            case events.PlanBecameStale(number, step, relied_on, observed):
                 self.line(marked(False, self.name_of(number, step)))
                 click.echo(
                     clean(

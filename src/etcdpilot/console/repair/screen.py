@@ -21,7 +21,7 @@ from etcdpilot.console.recovery.recoveries import comparison_text, decisive_rows
 from etcdpilot.console.repair.heartbeat import CHECKING, Heartbeat
 from etcdpilot.console.text import clean, marked, wrapped
 from etcdpilot.model.losses import DataTrouble, LossReport
-from etcdpilot.model.plans.runs import Done, Event, Started, Waiting
+from etcdpilot.model.plans.events import Done, Event, Started, Waiting
 from etcdpilot.model.steps.steps import Step, WriteFiles
 from etcdpilot.model.units import plural
 

@@ -34,8 +34,8 @@ from etcdpilot.workflows.change.interface import Goal
 if TYPE_CHECKING:
     from etcdpilot.features.dashboard.clusters import WatchedCluster
     from etcdpilot.model.losses import LossReport
+    from etcdpilot.model.plans.events import Event
     from etcdpilot.model.plans.plans import Plan
-    from etcdpilot.model.plans.runs import Event
     from etcdpilot.model.reports.way_back import WayBack
     from etcdpilot.workflows.context.cluster_context import ClusterContext
 

@@ -31,7 +31,7 @@ from etcdpilot.model.advice import rendered
 from etcdpilot.model.errors import ClusterFailed, Refused
 from etcdpilot.model.losses import LossReport
 from etcdpilot.model.next_step import Option, Question, Repair
-from etcdpilot.model.plans.runs import Done, Event, Failed, Started, Waiting
+from etcdpilot.model.plans.events import Done, Event, Failed, Started, Waiting
 from etcdpilot.workflows.backup.restore import completed_restore
 from etcdpilot.workflows.members.adoption_options import AdoptionOptions
 from etcdpilot.workflows.repair.interface import RepairRun

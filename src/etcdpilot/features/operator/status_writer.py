@@ -26,8 +26,8 @@ from etcdpilot.features.operator.readiness import readiness
 from etcdpilot.kube.client import KubeApi
 from etcdpilot.kube.interface import EVENT, KubeFailed, KubeObject
 from etcdpilot.model.errors import Busy, ClusterFailed
+from etcdpilot.model.plans.events import Done, Event, Failed, Planned, Started
 from etcdpilot.model.plans.plans import Plan
-from etcdpilot.model.plans.runs import Done, Event, Failed, Planned, Started
 from etcdpilot.model.reports.way_back import WayBack
 from etcdpilot.model.spec.resources import ResourceName
 from etcdpilot.model.state.membership import Quorum

@@ -1,12 +1,9 @@
-"""What is reported and written down about a change while it is carried out, so that others can
-follow it.
+"""What is written down about a change while it is carried out, so that others can follow it.
 
 It contains no secrets: steps are sentences, and files are only named.
 """
 
 from datetime import datetime
-
-from msgspec import Struct
 
 from etcdpilot.model.advice import Advice
 from etcdpilot.model.json_values import Tagged
@@ -14,7 +11,6 @@ from etcdpilot.model.member_refs import plain_name
 from etcdpilot.model.plans.plans import Plan, PlannedStep
 from etcdpilot.model.state.membership import Membership, MemberState, Quorum
 from etcdpilot.model.steps.step_facts import DataEffect, affected
-from etcdpilot.model.steps.steps import Step
 
 
 class OutlinedStep(Tagged, frozen=True):
@@ -134,56 +130,3 @@ class RecordedRun(Tagged, frozen=True):
     def succeeded(self) -> bool:
         """Tell whether the run has ended without an error."""
         return self.ended is not None and self.error is None
-
-
-class Planned(Struct, frozen=True):
-    """Sent once, before anything is done: how many steps will follow."""
-
-    steps: int
-
-
-class Started(Struct, frozen=True):
-    """A step begins."""
-
-    number: int
-    step: Step
-
-
-class Waiting(Struct, frozen=True):
-    """A step waits, and for what."""
-
-    number: int
-    step: Step
-    on: str
-
-
-class Done(Struct, frozen=True):
-    """A step has ended, after this many seconds."""
-
-    number: int
-    step: Step
-    seconds: float
-    problem: str = ""  # it was carried out and the plan goes on, but it has not had its effect
-    kept_at: str = ""  # where it has put old data
-    snapshot: str = ""  # where the plan has saved its first one, if it has by now
-
-
-class Failed(Struct, frozen=True):
-    """A step has failed, and the plan stops."""
-
-    number: int
-    step: Step
-    why: str
-    needs_new_plan: bool = False  # the step has found that the cluster has changed
-
-
-class PlanBecameStale(Struct, frozen=True):
-    """The cluster is not as the step expects, so a new plan is needed."""
-
-    number: int
-    step: Step
-    relied_on: Membership
-    observed: Membership
-
-
-Event = Planned | Started | Waiting | Done | Failed | PlanBecameStale

@@ -16,7 +16,7 @@ from typing import TYPE_CHECKING
 
 from etcdpilot.etcd.errors import Denied
 from etcdpilot.etcd.v2 import v2_api
-from etcdpilot.etcd.v2.v2_api import V2Client
+from etcdpilot.etcd.v2.v2_store import V2Client
 from etcdpilot.hosts.data_directory.v2_store import HIDDEN, hidden_keys
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import ClusterFailed, HostFailed

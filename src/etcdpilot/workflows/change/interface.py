@@ -15,8 +15,8 @@ from etcdpilot.clusterfile.loaded import FilePlace
 from etcdpilot.files.user_files import folder_of
 from etcdpilot.model.consent import NO_CONSENT, Consent
 from etcdpilot.model.errors import ClusterFailed, LeftUnhealthy, Refused
+from etcdpilot.model.plans.events import Event
 from etcdpilot.model.plans.plans import Plan, Refusal
-from etcdpilot.model.plans.runs import Event
 from etcdpilot.model.reports.copies import NO_COPIES, Copies
 from etcdpilot.state.directory import StateFolder
 from etcdpilot.workflows.change import operations

@@ -11,8 +11,8 @@ from etcdpilot.libs.prompts import ask_in_own_thread
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import PLAN_AGAIN, Refused, StalePlanError
 from etcdpilot.model.etcd.v2_api import REMOVED
+from etcdpilot.model.plans.events import Done, PlanBecameStale, Waiting
 from etcdpilot.model.plans.plans import Refusal
-from etcdpilot.model.plans.runs import Done, PlanBecameStale, Waiting
 from etcdpilot.model.spec.users import operator_user
 from etcdpilot.model.state.membership import MemberState
 from etcdpilot.model.steps.release_steps import CheckOldRelease, CheckStoredMembership
@@ -45,8 +45,8 @@ if TYPE_CHECKING:
     from etcdpilot.backups.save import Saved
     from etcdpilot.drivers.member_volume import RejoinVolume
     from etcdpilot.model.plans.agreement import ComparedVoters
+    from etcdpilot.model.plans.events import Event
     from etcdpilot.model.plans.plans import Plan, PlanningInput
-    from etcdpilot.model.plans.runs import Event
     from etcdpilot.model.spec.cluster import ClusterSpec
     from etcdpilot.model.spec.files import FileToWrite
     from etcdpilot.model.state.recorded_state import RecordedState

@@ -11,8 +11,8 @@ from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.code_names import WOULD_LOSE_WRITES
 from etcdpilot.model.errors import ClusterFailed, HostFailed, StalePlanError, VotersDiffer
 from etcdpilot.model.next_step import RESTORES
+from etcdpilot.model.plans.events import Done, Event, Planned
 from etcdpilot.model.plans.plans import Plan
-from etcdpilot.model.plans.runs import Done, Event, Planned
 from etcdpilot.model.plans.saved_plans import first_difference, without_reason
 from etcdpilot.model.state.generations import Generation
 from etcdpilot.model.steps.step_facts import DataEffect, Trait, affected, hosts_with_trait

@@ -7,8 +7,8 @@ from dataclasses import dataclass
 from typing import TYPE_CHECKING
 
 from etcdpilot.model.errors import ClusterFailed, EtcdpilotError
+from etcdpilot.model.plans.events import Done, Event, Failed
 from etcdpilot.model.plans.plans import Plan
-from etcdpilot.model.plans.runs import Done, Event, Failed
 from etcdpilot.model.reports.way_back import WayBack
 from etcdpilot.model.steps.member_steps import voters_to_compare
 from etcdpilot.model.steps.step_facts import Trait

@@ -8,8 +8,8 @@ from functools import partial
 from etcdpilot.applying.engine import carry_out
 from etcdpilot.libs.prompts import ask_in_own_thread
 from etcdpilot.model.errors import EtcdpilotError
+from etcdpilot.model.plans.events import Done
 from etcdpilot.model.plans.plans import Plan
-from etcdpilot.model.plans.runs import Done
 from etcdpilot.model.reports.clearance import Clearance
 from etcdpilot.model.state.locks import Progress
 from etcdpilot.model.state.membership import Membership

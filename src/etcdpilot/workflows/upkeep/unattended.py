@@ -49,8 +49,8 @@ from etcdpilot.workflows.members.membership import assume_replacement
 from etcdpilot.workflows.pki import certificates
 
 if TYPE_CHECKING:
+    from etcdpilot.model.plans.events import Event
     from etcdpilot.model.plans.plans import Plan
-    from etcdpilot.model.plans.runs import Event
     from etcdpilot.model.reports.diagnosis import Diagnosis
     from etcdpilot.model.reports.way_back import WayBack
     from etcdpilot.model.spec.cluster import ClusterSpec

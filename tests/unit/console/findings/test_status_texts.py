@@ -20,7 +20,7 @@ from etcdpilot.model.advice import Command
 from etcdpilot.model.etcd.answers import Header, MemberEntry
 from etcdpilot.model.findings import Finding, Severity
 from etcdpilot.model.knowledge import Known, Unknown
-from etcdpilot.model.plans.runs import Waiting
+from etcdpilot.model.plans.events import Waiting
 from etcdpilot.model.reports.backups import Backups, MissingSchedule
 from etcdpilot.model.reports.health_answers import Proof
 from etcdpilot.model.reports.progress import DownloadProgress, listener, reported

@@ -41,8 +41,9 @@ from etcdpilot.libs.private_ports import user_of
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import HostFailed
 from etcdpilot.model.etcd.answers import EventType, WatchEvent
+from etcdpilot.model.plans.events import Done, Started
 from etcdpilot.model.plans.plans import Plan
-from etcdpilot.model.plans.runs import Done, Started, outline
+from etcdpilot.model.plans.runs import outline
 from etcdpilot.model.reports.status import MemberRow, Status
 from etcdpilot.model.selection import Selection
 from etcdpilot.model.spec.files import FileSpec, Text

@@ -22,8 +22,9 @@ from etcdpilot.features.dashboard.news import News
 from etcdpilot.features.dashboard.pages.plans import approval, run_page
 from etcdpilot.features.dashboard.proposals import Approving, PlanForAction, Planner, digest
 from etcdpilot.model.errors import HostFailed, Refused
+from etcdpilot.model.plans.events import Done, Started
 from etcdpilot.model.plans.plans import Plan
-from etcdpilot.model.plans.runs import Done, Started, outline
+from etcdpilot.model.plans.runs import outline
 from etcdpilot.model.selection import Selection
 from etcdpilot.model.state.member_state import Standing
 from etcdpilot.model.state.membership import Membership, MemberState

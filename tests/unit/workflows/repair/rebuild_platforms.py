@@ -16,7 +16,7 @@ from etcdpilot.hosts.scripts.failed_start_scripts import GLANCE
 from etcdpilot.model.advice import Remedy
 from etcdpilot.model.errors import LeftUnhealthy
 from etcdpilot.model.next_step import Means, Repair
-from etcdpilot.model.plans.runs import Done
+from etcdpilot.model.plans.events import Done
 from etcdpilot.model.repair_picture import Cure, Move
 from etcdpilot.model.reports.connections import LostMemberProbes
 from etcdpilot.model.spec.containers import Engine
