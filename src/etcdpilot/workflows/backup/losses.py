@@ -44,7 +44,12 @@ from etcdpilot.workflows.context.stored_copies import (
 
 def restore_command_for(lost: Collection[str]) -> Callable[[str], Command]:
     """Return a function that gives the `restore` command for a copy's name, with these `--lost`."""
-    return lambda name: Command("restore {}", name).option("--lost", *lost)
+
+    def command(name: str) -> Command:
+        words = ("--at", "latest") if name == RECORDED else name
+        return Command("restore {}", words).option("--lost", *lost)
+
+    return command
 
 
 async def start_survey(context: ClusterContext, inputs: PlanningInput) -> LossSurvey:
@@ -241,7 +246,7 @@ async def loss_without_data(
     return await survey.report("", (), restore_command_for(lost), ())
 
 
-def require_named_source(loss: LossReport, to_backup: Remedy) -> None:
+def require_named_source(loss: LossReport, to_backup: Remedy | Command) -> None:
     """Raise Refused if a backup that nobody has named would be used beside a newer kept copy.
 
     An option that accepts any loss does not choose between the two. A copy that cannot be read
@@ -261,13 +266,6 @@ def require_named_source(loss: LossReport, to_backup: Remedy) -> None:
         code=WOULD_LOSE_WRITES,
     )
     raise refusal.with_facts(topic=Topic.DATA_LOSS.value).with_loss(replace(loss, advises=False))
-
-
-def way_to_restore(name: str, lost: Collection[str]) -> Remedy:
-    """Return the command that restores this stored copy."""
-    if name == RECORDED:
-        return Remedy(Command("restore --at latest").option("--lost", *lost))
-    return Remedy(restore_command_for(lost)(name))
 
 
 def offering_kept_copies(error: EtcdpilotError, loss: LossReport) -> EtcdpilotError:

@@ -15,9 +15,11 @@ from msgspec import Struct
 from etcdpilot.backups.plain_snapshot import BackupInput, damage_in, within
 from etcdpilot.drivers.interface import Driver
 from etcdpilot.files.atomic_writes import writing
+from etcdpilot.hosts.data_directory.data_mirror import DataMirror
 from etcdpilot.hosts.data_directory.local_copy import is_unchanged
 from etcdpilot.hosts.data_directory.member_data import MemberData
 from etcdpilot.hosts.data_directory.wal_extent import log_end
+from etcdpilot.hosts.scripts.file_stamps import are_same
 from etcdpilot.libs.durable_files import rename_durably
 from etcdpilot.libs.identifiers import as_hex
 from etcdpilot.libs.salvage.places import find_places
@@ -28,9 +30,10 @@ from etcdpilot.libs.snapshot.tables import read_progress, read_tables
 from etcdpilot.libs.wal.entries import WalEntries
 from etcdpilot.model.errors import ClusterFailed, EtcdpilotError, HostFailed, VolumeIsEmpty
 from etcdpilot.model.etcd.revisions import RevisionFloor
+from etcdpilot.model.knowledge import Known
 from etcdpilot.model.reports.copies import CopyProcess, DataCopy, Salvaged
 from etcdpilot.model.reports.progress import metering
-from etcdpilot.model.reports.starts import DataReport
+from etcdpilot.model.reports.starts import DataReport, ListedFile, StartEvidence
 from etcdpilot.model.reports.survivors import loses_least, losses
 from etcdpilot.model.state.restore_record import LogEnd, RestoreSource
 from etcdpilot.observing import restore_source
@@ -45,7 +48,6 @@ from etcdpilot.observing.starts.data_copies import (
 from etcdpilot.observing.starts.failed_starts import damage_of, examine, start_damage
 from etcdpilot.state.directory import StateFolder
 from etcdpilot.state.restores import recovery_folder
-from etcdpilot.workflows.backup.earlier_reading import EarlierReading
 
 TERMS = restore_source.Terms(of_another=True)  # it comes from the member itself
 
@@ -365,3 +367,35 @@ def lost_revisions(result: Salvage) -> tuple[tuple[int, int], ...]:
         if gap.first <= result.revision:
             ranges.append((gap.first, min(gap.last or result.revision, result.revision)))
     return tuple(ranges)
+
+
+@dataclass
+class EarlierReading:
+    """Caches what a repair has read from one member's data, while its files are unchanged."""
+
+    mirror: DataMirror  # its files on this machine
+    evidence: StartEvidence | None = None  # of the diagnosis
+    salvage: tuple[Salvage, Salvaged] | None = None
+    salvaged_files: tuple[ListedFile, ...] = ()
+    snapshot: Path | None = None  # the last one that its process gave
+
+    def forget_changed(self, files: tuple[ListedFile, ...]) -> None:
+        """Drop the cached results unless they were read from exactly these files.
+
+        The next salvage is then taken to be of these files.
+        """
+        evidence = self.evidence
+        if evidence and not (isinstance(evidence.data, Known) and are_same(evidence.files, files)):
+            self.evidence = None
+        has_snapshot = self.salvage and Path(self.salvage[1].source.path).exists()
+        if not (has_snapshot and are_same(self.salvaged_files, files)):
+            self.salvage = None
+        self.salvaged_files = files
+
+    def forget_process(self) -> None:
+        """Drop the evidence if it was gathered while the member may have run.
+
+        Once it has stopped, more counts as damage.
+        """
+        if self.evidence and self.evidence.runs is not False:
+            self.evidence = None

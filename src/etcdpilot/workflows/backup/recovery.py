@@ -61,7 +61,6 @@ from etcdpilot.workflows.backup.losses import (
     offering_kept_copies,
     restore_command_for,
     start_survey,
-    way_to_restore,
 )
 from etcdpilot.workflows.backup.member_salvage import MemberSalvage, OldCluster, SalvageTerms, Tell
 from etcdpilot.workflows.backup.recovery_refusals import (
@@ -221,7 +220,7 @@ class QuorumRecovery:
             options.accept_data_loss and options.shown_loss is None,
             recovery_command(options, None),
             restore_command_for(options.lost),
-            partial(way_to_restore, lost=options.lost),
+            restore_command_for(options.lost),
             self.show_copies,
         )
         chosen = self.chosen = await chooser.choose(self.site)

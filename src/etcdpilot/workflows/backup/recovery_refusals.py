@@ -12,7 +12,7 @@ from etcdpilot.planning.repair.source import SourceWish, choose
 from etcdpilot.state.directory import StateFolder
 from etcdpilot.state.records import GIVEN_UP
 from etcdpilot.state.restores import unfinished
-from etcdpilot.workflows.backup.losses import way_to_restore
+from etcdpilot.workflows.backup.losses import restore_command_for
 from etcdpilot.workflows.backup.restore_plans import RestoreOptions
 from etcdpilot.workflows.backup.source_choice import ChosenSource
 from etcdpilot.workflows.backup.survivors import SalvagedCopies
@@ -91,7 +91,7 @@ def advice_against_loss(chosen: ChosenSource, options: RestoreOptions) -> Remedy
         remedy = Remedy(remedy, *dict.fromkeys(read.stores.remedies))
     for doubt in decision.doubts:
         if doubt.kind is LossKind.CONFLICT and doubt.copy in read.stores.copies:
-            restoring = way_to_restore(doubt.copy, options.lost)
+            restoring = restore_command_for(options.lost)(doubt.copy)
             remedy = Remedy(remedy, f"To go on with only the data in {doubt.copy}:", restoring)
     return remedy
 

@@ -54,7 +54,7 @@ from etcdpilot.workflows.backup.latest_on_members import LatestSearch
 from etcdpilot.workflows.backup.losses import (
     loss_by_restore,
     require_named_source,
-    way_to_restore,
+    restore_command_for,
     with_newer_backups,
     with_newer_copies,
 )
@@ -297,7 +297,7 @@ class BestBackupRestore(SnapshotRestore):
         file = await self.files.enter_async_context(opening)
         self.notes = tuple(f"Not used: {place}. {why}" for place, why in stored.unexamined.items())
         self.notes += tuple(note.removeprefix("! ") for note in file.notes)
-        self.by_name = way_to_restore(name or file.name, self.options.lost)
+        self.by_name = Remedy(restore_command_for(self.options.lost)(name or file.name))
         terms = terms_for(root, file.manifest)
         return SnapshotFile.of(replace(file, name=name or file.name), terms)
 

@@ -56,7 +56,7 @@ class ChosenSource(Struct, frozen=True):
         own = {name: log for name, log in self.read.logs.items() if name in history}
         return own | dict(self.read.logs_left_out)
 
-    def require_named_backup(self, way_to_name: Callable[[str], Remedy]) -> None:
+    def require_named_backup(self, way_to_name: Callable[[str], Remedy | Command]) -> None:
         """Raise Refused if a backup that nobody has named is chosen beside a newer kept copy."""
         chosen, base = self.decision.chosen, self.read.base
         if chosen is None or chosen.kind.has_log:
@@ -95,7 +95,7 @@ class SourceChooser:
     has_loss_option: bool  # --accept-data-loss, with which nobody is asked
     again: Command  # the user's command, without --member
     way_to_use: Callable[[str], Command]  # a kept copy instead
-    way_to_name: Callable[[str], Remedy]  # a stored copy as the source
+    way_to_name: Callable[[str], Remedy | Command]  # a stored copy as the source
     show: Callable[[ChosenSource, DataCopy | None], None]  # all copies, and the one that is used
     ask: Callable[[Refused], Consent] | None = None  # for a history; None: the refusal is raised
     chosen: ChosenSource | None = None  # the last choice

@@ -13,6 +13,7 @@ from typing import TYPE_CHECKING
 
 from etcdpilot.backups.plain_snapshot import BackupInput, private_folder, readable
 from etcdpilot.backups.verification import manifest_beside, snapshot_at
+from etcdpilot.hosts.data_directory.data_files import download
 from etcdpilot.hosts.scripts.failed_start_scripts import RunScript
 from etcdpilot.libs.identifiers import as_hex
 from etcdpilot.libs.snapshot.bbolt import BoltFile, Corrupt
@@ -54,6 +55,8 @@ IN_STATE = {
     f"{SET_ASIDE_FOLDER}/*.db": "given up by a recovery",
     "before-repair-*.db": "snapshot before a repair",
 }
+LARGEST_FETCHED = 128 << 20  # while a person waits
+LARGEST_REPLAYED = 2 << 20  # of the database, and of the WAL
 
 
 async def kept_copies(
@@ -305,3 +308,47 @@ def no_such_copy(
     why = "\n".join((why, *(each.summary for each in failures))).strip()
     remedy = Remedy("To see all kept copies:", Command("backup list"))
     return SpecError(f"There is no kept copy {name}.", why=why, remedy=remedy)
+
+
+@asynccontextmanager
+async def opened_quickly(site: CopySite, copy: DataCopy) -> AsyncIterator[BackupInput]:
+    """Yield a database with all writes of a copy while a person waits, or raise TimeoutError.
+
+    A download can be given up at any moment, but the replay of a WAL cannot. Most databases have
+    all writes of their WAL. So the database is tried alone, and only a short WAL is replayed.
+    """
+    with private_folder(copy.name) as folder:
+        async with site.shell() as run:
+            files = (await files_at_site(run, site, copy.kept.path)).get(copy.kept.path)
+            if files is None or (database := files.database) is None:
+                raise HostFailed(copy.kept.member, f"{copy.name} has no database.")
+            if database.size > LARGEST_FETCHED:
+                raise TimeoutError
+            await download(run, database.path, database.size, folder / "db")
+            revision, size = extent_of(folder / "db")
+            is_complete = revision == copy.revision and not copy.content.is_estimate
+            if not is_complete:
+                if size > LARGEST_REPLAYED or len(files.logs) > 1:
+                    raise TimeoutError
+                await fetch_kept(run, copy.kept.member, files, folder / "data")
+        if is_complete:
+            yield BackupInput(folder / "db", copy.name, is_temporary=True)
+            return
+        if any(map(is_long, folder.glob("data/member/wal/*.wal"))):
+            raise TimeoutError
+        async with readable(BackupInput(folder / "data", copy.name, is_temporary=True)) as snapshot:
+            yield snapshot
+
+
+def extent_of(path: Path) -> tuple[int, int]:
+    """Return the revision of a database, or 0 if it is damaged, and the bytes that it uses."""
+    with suppress(Corrupt), BoltFile.open(path) as database:
+        return read_revisions(database).current, database.meta.size
+    return 0, path.stat().st_size
+
+
+def is_long(log: Path) -> bool:
+    """etcd fills the unused part of a WAL file with zeros."""
+    with log.open("rb") as file:
+        file.seek(LARGEST_REPLAYED)
+        return bool(file.read(LARGEST_REPLAYED).strip(b"\0"))

@@ -41,8 +41,7 @@ from etcdpilot.observing.starts.kept_copies import described, layout_at, owner_o
 from etcdpilot.state.directory import StateFolder
 from etcdpilot.workflows.context.copy_sites import CopySite, impatient_shell
 from etcdpilot.workflows.context.inventory import Inventory, Opener
-from etcdpilot.workflows.context.kept_copies import copies_at
-from etcdpilot.workflows.context.quick_copies import LARGEST_FETCHED, opened_quickly
+from etcdpilot.workflows.context.kept_copies import LARGEST_FETCHED, copies_at, opened_quickly
 
 MOST_OFFERS = 3
 COUNTING_SECONDS = 0.3  # to find out whether a snapshot without a manifest is empty

@@ -22,8 +22,7 @@ from etcdpilot.model.next_step import (
 from etcdpilot.observing.clock import SystemClock
 from etcdpilot.planning.repair.source import SourceDecision, SourceWish, choose
 from etcdpilot.state.directory import StateFolder
-from etcdpilot.workflows.backup.earlier_reading import EarlierReading
-from etcdpilot.workflows.backup.member_salvage import MemberSalvage, SalvageTerms
+from etcdpilot.workflows.backup.member_salvage import EarlierReading, MemberSalvage, SalvageTerms
 from etcdpilot.workflows.backup.survivors import SalvagedCopies, SalvageRequest, salvage_copies
 from etcdpilot.workflows.context.copy_sites import CopySite
 from etcdpilot.workflows.context.external import open_members

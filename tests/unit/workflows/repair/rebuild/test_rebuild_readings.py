@@ -25,8 +25,7 @@ from etcdpilot.observing.starts.failed_starts import examine
 from etcdpilot.planning.repair.faults import INTERRUPTED
 from etcdpilot.state.directory import StateFolder
 from etcdpilot.workflows.backup import member_salvage
-from etcdpilot.workflows.backup.earlier_reading import EarlierReading
-from etcdpilot.workflows.backup.member_salvage import MemberSalvage, SalvageTerms
+from etcdpilot.workflows.backup.member_salvage import EarlierReading, MemberSalvage, SalvageTerms
 from etcdpilot.workflows.backup.survivors import (
     SalvageRequest,
     salvage_copies,
