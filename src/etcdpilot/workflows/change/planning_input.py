@@ -103,7 +103,7 @@ async def expecting_http(context: ClusterContext, observed: Observation) -> Clus
     wanted = context.wanted
     unexpected = {each.name: each for each in changed_to_http(wanted, observed)}
     for member in (*wanted.members, *wanted.before):
-        if member.advertise_client_urls[0].startswith("http:"):
+        if member.name in unexpected and member.advertise_client_urls[0].startswith("http:"):
             unexpected.pop(member.name, None)
     if not unexpected:
         return None
