@@ -7,9 +7,9 @@ __lazy_modules__ = [
     "etcdpilot.libs.snapshot.bbolt",
     "etcdpilot.libs.snapshot.mvcc",
     "etcdpilot.workflows.backup.losses",
+    "etcdpilot.workflows.context.copy_sites",
     "etcdpilot.workflows.context.external",
     "etcdpilot.workflows.context.loss_survey",
-    "etcdpilot.workflows.context.copy_sites",
     "etcdpilot.workflows.repair.foreign.foreign_members",
     "etcdpilot.workflows.repair.own.own_members",
 ]
