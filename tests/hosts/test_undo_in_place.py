@@ -1,13 +1,16 @@
-"""`undo` in a cluster of somebody else, beside an interruption, damage and authentication."""
+"""`restore` and `undo` without a cluster file: static pods, an interruption, damage and logins."""
 
 import re
 
 import pytest
 
+from lab.hosts.installations.foreign_layouts import KUBEADM, build
+from lab.hosts.installations.own_cluster import Site
 from lab.support.extent import only_long
 from lab.support.waits import until
+from tests.hosts.adopted_clusters import ETCD, NEW
 from tests.hosts.broken_cluster import USUAL, WIPE, Broken
-from tests.hosts.host_option import selecting
+from tests.hosts.host_option import selecting, wait_until_healthy
 
 pytestmark = [pytest.mark.timeout(1200), only_long]
 
@@ -58,3 +61,18 @@ def test_the_cluster_gets_the_data_of_the_named_event(three_hosts, tmp_path):
     assert "--without-auth" in refused.stderr
     assert "Authentication is enabled now" in undo(site, with_second, *as_root, "--without-auth")
     assert has(site, "second")
+
+
+def test_static_pods_are_restored_without_a_cluster_file(three_hosts, tmp_path):
+    hosts, site = three_hosts.hosts[:1], Site(three_hosts, tmp_path)
+    build(hosts, KUBEADM, ETCD[NEW])
+    wait_until_healthy(site, hosts)
+    site.run("kv", "put", "/early", "x", *selecting(hosts))
+    site.run("backup", "save", "etcd.db", *selecting(hosts))
+    site.run("kv", "put", "/late", "x", *selecting(hosts))
+
+    done = site.run("restore", "etcd.db", "--yes", *selecting(hosts), timeout=600)
+
+    assert "restored and verified" in done.stdout and not site.file.exists()
+    site.run("kv", "get", "/early", *selecting(hosts))
+    site.run("kv", "get", "/late", *selecting(hosts), code=1)

@@ -14,7 +14,7 @@ from etcdpilot.files.atomic_writes import writing
 from etcdpilot.hosts.concurrency import gather_all
 from etcdpilot.model.staged_data import NewMemberData
 from etcdpilot.model.state.restore_record import Restore, RestoreSource
-from etcdpilot.model.steps.restore_steps import ActivateRestoredData, PrepareData
+from etcdpilot.model.steps.restore_steps import PrepareData
 from etcdpilot.state.restores import recovery_folder
 
 
@@ -72,13 +72,6 @@ async def with_auth_of_file(restore: Restore, context: StepContext) -> AsyncIter
         yield replace(restore.source, path=str(copy), size=size, sha256="", has_checksum=True)
     finally:
         copy.unlink(missing_ok=True)
-
-
-async def activate_data(step: ActivateRestoredData, restore: Restore, context: StepContext) -> None:
-    """Give the members the prepared data. Their old data has been set aside."""
-    places = places_of(step.members, context)
-    await block_in_turn(places)
-    await swap_all(places, restore.mark)
 
 
 def places_of(names: Iterable[str], context: StepContext) -> Mapping[str, DataPlace]:

@@ -340,7 +340,8 @@ class StepExecutor(StepContext):
             case BlockStarts():
                 return data_steps.block_in_turn(data_steps.places_of(step.members, self))
             case ActivateRestoredData():
-                return data_steps.activate_data(step, restore_steps.recorded_restore(self), self)
+                places = data_steps.places_of(step.members, self)
+                return data_steps.swap_all(places, restore_steps.recorded_restore(self).mark)
             case StartMembers():
                 return restore_steps.start_restored(step, self)
             case CancelRestore():

@@ -2,19 +2,24 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Iterable, Mapping
+from dataclasses import dataclass, field
+from functools import partial
 
 from etcdpilot.applying.context import StepContext
 from etcdpilot.applying.restore_steps import complete
 from etcdpilot.applying.rotation import read_again
 from etcdpilot.hosts.concurrency import gather_all
 from etcdpilot.hosts.foreign import static_pods
+from etcdpilot.hosts.foreign.foreign_member import ForeignMember
 from etcdpilot.hosts.scripts.failed_start_scripts import RunScript
 from etcdpilot.model.advice import Command, Remedy, ShellSyntax
 from etcdpilot.model.errors import ClusterFailed, HostFailed
 from etcdpilot.model.sentences import listed
 from etcdpilot.model.spec import kubeadm
 from etcdpilot.model.spec.files import FileToWrite
+from etcdpilot.model.spec.managers import Kubeadm
+from etcdpilot.model.state.installed import InstalledMember
 from etcdpilot.model.state.locks import printable
 from etcdpilot.model.steps.adoption_steps import (
     NodeStep,
@@ -31,23 +36,79 @@ READY_SECONDS, PAUSE_SECONDS = 300.0, 1.0
 API_LOG = ShellSyntax("/var/log/pods/kube-system_kube-apiserver-*/kube-apiserver/*.log")
 
 
+@dataclass(frozen=True)
+class ControlPlanes:
+    """Holds kubeadm's control planes, which must not run while their etcd gets new data."""
+
+    shells: Mapping[str, RunScript] = field(default_factory=dict)  # by member; most have none
+
+    @classmethod
+    def beside(cls, members: Iterable[tuple[str, InstalledMember]]) -> ControlPlanes:
+        """Return those on the nodes of these named members, which somebody else runs."""
+        shells = {}
+        for name, member in members:
+            if isinstance(member.manager, Kubeadm) and member.manager.is_stacked:
+                shells[name] = ForeignMember(member).run
+        return cls(shells)
+
+    @property
+    def names(self) -> tuple[str, ...]:
+        return tuple(self.shells)
+
+    async def stop(self) -> None:
+        """Stop all, after checking that all can be stopped."""
+        await self.run("reading its manifests", static_pods.CAN_STOP)
+        await self.run("stopping the control plane", static_pods.STOP_CONTROL_PLANE)
+
+    async def start(self) -> None:
+        await self.run("starting the control plane", static_pods.START_CONTROL_PLANE)
+
+    async def run(self, doing: str, script: str) -> list[bytes]:
+        return await gather_all(*(shell(doing, script) for shell in self.shells.values()))
+
+    async def wait(self, clock: Clock, show_wait: Callable[[str], None] = lambda _: None) -> None:
+        """Wait until the API server on each node is ready, or raise HostFailed."""
+        deadline = clock.monotonic() + READY_SECONDS
+        while problems := await self.problems():
+            names, whys = tuple(problems), [f"{name}: {why}" for name, why in problems.items()]
+            if clock.monotonic() > deadline:
+                raise HostFailed(
+                    names[0],
+                    f"etcd works, but kube-apiserver is not ready on {listed(names)}.",
+                    why="\n".join(whys),
+                    remedy=Remedy(
+                        "Read its log there, fix the cause, and run the same command again:",
+                        Command.shell("tail -n 20 {}", API_LOG),
+                    ),
+                )
+            show_wait(f"waiting for kube-apiserver — {'; '.join(whys)}")
+            await clock.sleep(PAUSE_SECONDS)
+
+    async def problems(self) -> dict[str, str]:
+        """Say for each API server that is not ready why."""
+        outputs = await self.run("asking kube-apiserver", static_pods.API_PROBLEM)
+        whys = (printable(each.decode(errors="replace").strip()) for each in outputs)
+        return {name: why for name, why in zip(self.shells, whys, strict=True) if why}
+
+
 async def change_nodes(step: NodeStep, context: StepContext) -> None:
     match step:
         case StopControlPlane():
-            doing = "stopping the control plane"
-            await run_on(step.members, doing, static_pods.STOP_CONTROL_PLANE, context)
+            await control_planes_of(step.members, context).stop()
         case StartControlPlane():
             await start_control_plane(step, context)
         case RenewOnNodes():
             await renew(step, context)
 
 
-async def run_on(names: tuple[str, ...], doing: str, script: str, context: StepContext) -> None:
-    async def on(name: str) -> None:
-        host = await context.hosts.ssh(name)
-        await host.shell.run(doing, script, patience=static_pods.STOP_SECONDS)
+def control_planes_of(names: tuple[str, ...], context: StepContext) -> ControlPlanes:
+    """Return those beside these members of the cluster file."""
 
-    await gather_all(*map(on, names))
+    async def run_on(name: str, doing: str, script: str) -> bytes:
+        host = await context.hosts.ssh(name)
+        return await host.shell.run(doing, script, patience=static_pods.STOP_SECONDS)
+
+    return ControlPlanes({name: partial(run_on, name) for name in names})
 
 
 async def start_control_plane(step: StartControlPlane, context: StepContext) -> None:
@@ -59,10 +120,9 @@ async def start_control_plane(step: StartControlPlane, context: StepContext) -> 
             "The control plane was not started, because etcd is not ready for it.",
             remedy="Run the same command again.",
         )
-    doing = "starting the control plane"
-    await run_on(step.members, doing, static_pods.START_CONTROL_PLANE, context)
-    shells = {name: context.driver(name).run_script for name in step.members}
-    await wait_for_api_servers(shells, context.clock, context.show_wait)
+    control_planes = control_planes_of(step.members, context)
+    await control_planes.start()
+    await control_planes.wait(context.clock, context.show_wait)
     if restore is not None and context.is_proven:
         complete(restore, context)
 
@@ -74,35 +134,6 @@ async def has_quorum(context: StepContext) -> bool:
             return True
         await context.clock.sleep(PAUSE_SECONDS)
     return False
-
-
-async def wait_for_api_servers(
-    shells: Mapping[str, RunScript], clock: Clock, show_wait: Callable[[str], None]
-) -> None:
-    async def problem_of(name: str) -> str:
-        doing = "asking kube-apiserver"
-        said = await shells[name](doing, static_pods.API_PROBLEM)
-        return printable(said.decode(errors="replace").strip())
-
-    names, deadline = tuple(shells), clock.monotonic() + READY_SECONDS
-    while True:
-        found = zip(names, await gather_all(*map(problem_of, names)), strict=True)
-        problems = {name: why for name, why in found if why}
-        if not problems:
-            return
-        names, whys = tuple(problems), [f"{name}: {why}" for name, why in problems.items()]
-        if clock.monotonic() > deadline:
-            raise HostFailed(
-                names[0],
-                f"etcd works, but kube-apiserver is not ready on {listed(names)}.",
-                why="\n".join(whys),
-                remedy=Remedy(
-                    "Read its log there, fix the cause, and run the same command again:",
-                    Command.shell("tail -n 20 {}", API_LOG),
-                ),
-            )
-        show_wait(f"waiting for kube-apiserver — {'; '.join(whys)}")
-        await clock.sleep(PAUSE_SECONDS)
 
 
 async def renew(step: RenewOnNodes, context: StepContext) -> None:

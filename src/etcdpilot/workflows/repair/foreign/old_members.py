@@ -9,6 +9,7 @@ from copy import replace
 from dataclasses import dataclass, field
 from datetime import UTC, datetime
 
+from etcdpilot.applying.nodes import ControlPlanes
 from etcdpilot.diagnosing.wording.option_edits import target_of
 from etcdpilot.hosts.data_directory.member_data import MemberData, new_stamp
 from etcdpilot.hosts.foreign.foreign_member import ForeignMember
@@ -30,7 +31,6 @@ from etcdpilot.state.directory import LockedState
 from etcdpilot.state.given_up import note_given_up, note_place
 from etcdpilot.workflows.change.failed_starts import locate_member
 from etcdpilot.workflows.change.machine_locks import machines_locked
-from etcdpilot.workflows.repair.control_planes import ControlPlanes
 from etcdpilot.workflows.repair.foreign.service_supervisor import ServiceSupervisor
 from etcdpilot.workflows.repair.interface import RepairRun
 from etcdpilot.workflows.repair.plans_on_files import Confirm, executor_of
@@ -63,7 +63,7 @@ class OldMembers:
     async def end(self, repair: Repair, state: LockedState, confirm_lock: Confirm) -> None:
         """Stop the old members. Rename their data too, if none has run since it was compared."""
         members, clearance = self.supervisor.members, self.clearance(repair.consent)
-        names, nodes = tuple(members), ControlPlanes(members.items())
+        names, nodes = tuple(members), ControlPlanes.beside(members.items())
         data = {name: MemberData(x.machine.run, locate_member(x)) for name, x in members.items()}
         steps: list[Step] = [StopControlPlane(nodes.names)] if nodes.names else []
         steps.append(StopMembers(names, "they have the data from before a rebuild"))

@@ -8,6 +8,7 @@ from collections.abc import Iterator, Sequence
 from copy import replace
 from itertools import chain
 
+from etcdpilot.applying.nodes import ControlPlanes
 from etcdpilot.diagnosing.cluster_state import CLUSTER
 from etcdpilot.diagnosing.database.histories import answering_copies
 from etcdpilot.diagnosing.wording.option_edits import target_of
@@ -29,11 +30,11 @@ from etcdpilot.model.spec.managers import Kubeadm
 from etcdpilot.model.state.installed import InstalledMember
 from etcdpilot.model.state.member_state import Standing
 from etcdpilot.model.state.rebuild_record import rebuild_record_of
+from etcdpilot.observing.clock import SystemClock
 from etcdpilot.planning.repair.classifier import may_recover
 from etcdpilot.planning.repair.faults import cause_of
 from etcdpilot.workflows.change.failed_starts import locate_member
 from etcdpilot.workflows.change.machine_locks import volumes_locked
-from etcdpilot.workflows.repair.control_planes import ControlPlanes
 from etcdpilot.workflows.repair.foreign.foreign_edits import edits_before_start
 from etcdpilot.workflows.repair.foreign.foreign_members import ForeignMembers
 from etcdpilot.workflows.repair.foreign.old_members import OldMembers
@@ -309,7 +310,9 @@ class ServiceMembers(ForeignMembers):
         nodes = [x for x in self.founders if any(target.is_for(x) for target in targets)]
         if nodes and self.picture.can_have_quorum and not run.dry_run:
             run.user.tell("waiting for kube-apiserver", "… ")
-            await ControlPlanes((member.name, member) for member in nodes).wait()
+            await ControlPlanes.beside((member.name, member) for member in nodes).wait(
+                SystemClock()
+            )
 
     async def site_for(self, run: RepairRun) -> RebuildSite:
         """Describe these services for a rebuild, and announce removals of `force-new-cluster`."""
@@ -321,7 +324,7 @@ class ServiceMembers(ForeignMembers):
                 run.user.tell(wording_of(needed), "")
         supervisor = ServiceSupervisor(members, kills=self.may_be_killed)
         site = self.site(self.data, supervisor, SERVICES, run)
-        nodes = ControlPlanes(members.items())
+        nodes = ControlPlanes.beside(members.items())
         return replace(site, installed=members, control_planes=nodes, edits=edits)
 
     def end_of_old_members(self, run: RepairRun) -> OldMembers:

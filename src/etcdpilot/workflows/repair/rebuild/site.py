@@ -7,6 +7,7 @@ from dataclasses import dataclass, field
 from enum import Enum, auto
 from typing import TYPE_CHECKING, Literal, Protocol
 
+from etcdpilot.applying.nodes import ControlPlanes
 from etcdpilot.diagnosing.database.histories import answering_copies
 from etcdpilot.etcd.cluster_connection import ClientConfig
 from etcdpilot.hosts.data_directory.member_data import MemberData
@@ -18,7 +19,6 @@ from etcdpilot.model.reports.evidence import ClusterEvidence
 from etcdpilot.model.reports.starts import StartEvidence
 from etcdpilot.model.state.installed import InstalledMember
 from etcdpilot.planning.checks.new_data import DataCheck
-from etcdpilot.workflows.repair.control_planes import ControlPlanes
 
 if TYPE_CHECKING:
     from etcdpilot.workflows.backup.survivors import SalvagedCopies

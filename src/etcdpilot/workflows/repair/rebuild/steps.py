@@ -30,6 +30,7 @@ from etcdpilot.model.steps.restore_steps import (
     SwitchToRestoredCluster,
 )
 from etcdpilot.model.steps.steps import StartMembers, Step, StopMembers
+from etcdpilot.observing.clock import SystemClock
 from etcdpilot.planning.commands.rebuild import States, unfinished_stamp, with_stamp
 from etcdpilot.state.directory import LockedState
 from etcdpilot.state.given_up import note_given_up, note_place
@@ -84,7 +85,7 @@ class RebuildSteps:
             case StartControlPlane():  # no API server may write before the new data has shown
                 await clients.wait_for_new_cluster(site, self.run.report.unverified)
                 await site.control_planes.start()
-                await site.control_planes.wait()
+                await site.control_planes.wait(SystemClock())
             case CancelRestore():
                 await files.clear(site.members, self.staged)
                 for name in site.control_planes.names:  # no other repair moves a manifest back

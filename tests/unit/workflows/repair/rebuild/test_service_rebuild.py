@@ -10,6 +10,7 @@ from unittest.mock import AsyncMock
 
 import pytest
 
+from etcdpilot.applying.nodes import ControlPlanes
 from etcdpilot.hosts.data_directory import member_data
 from etcdpilot.hosts.data_directory.member_data import BLOCKER, VACATE
 from etcdpilot.hosts.foreign.this_machine import LocalMachine
@@ -29,7 +30,6 @@ from etcdpilot.model.state.installed import InstalledMember, LogSource
 from etcdpilot.model.state.observation import Process
 from etcdpilot.model.state.rebuild_record import has_joined_as
 from etcdpilot.workflows.change.machine_locks import machines_locked
-from etcdpilot.workflows.repair.control_planes import ControlPlanes
 from etcdpilot.workflows.repair.foreign import service_supervisor
 from etcdpilot.workflows.repair.foreign.service_supervisor import ServiceSupervisor
 from etcdpilot.workflows.repair.rebuild import clients
