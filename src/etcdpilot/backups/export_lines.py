@@ -17,7 +17,6 @@ import base64
 import binascii
 import json
 from collections.abc import Iterable
-from contextlib import suppress
 from copy import replace
 from json.encoder import encode_basestring, encode_basestring_ascii
 from typing import Annotated, Any
@@ -120,9 +119,14 @@ def _lease_field(lease: int) -> str:
 
 def read_line(text: str, number: int, source: str) -> Line:
     """SpecError that names the line where it is none of an export's."""
-    with suppress(ValueError, RecursionError):
+    try:
         pair = TEXT_PAIRS.decode(text)
         return Pair(pair.key.encode(), pair.value.encode())
+    except ValueError, RecursionError:
+        return _unusual_line(text, number, source)
+
+
+def _unusual_line(text: str, number: int, source: str) -> Line:
     try:
         fields = json.loads(text)
         if not isinstance(fields, dict):

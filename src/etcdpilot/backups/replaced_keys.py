@@ -41,7 +41,7 @@ class ReplacedKeysWriter:
     """Collects replaced keys in a file without a name, so that they need not fit in memory."""
 
     def __init__(self, spool: BinaryIO) -> None:
-        self._spool, self._separator = spool, b""
+        self._spool, self._separator, self._size = spool, b"", 0
         self._failure: OSError | None = None
         self.has_values = False  # a key that exists is among them
         self._write(b'{"etcdpilot": "%s", "version": %d, "keys": [' % (FORMAT.encode(), VERSION))
@@ -60,8 +60,8 @@ class ReplacedKeysWriter:
     def _write(self, text: bytes) -> None:
         """Append to the spool. `save` reports a failure, and a spool that is too large."""
         try:
-            if self._failure is None and self._spool.tell() <= REPLACED_KEYS.largest:
-                self._spool.write(text)
+            if self._failure is None and self._size <= REPLACED_KEYS.largest:
+                self._size += self._spool.write(text)
         except OSError as error:
             self._failure = error
 
@@ -70,7 +70,7 @@ class ReplacedKeysWriter:
         self._write(b"]}")
         if self._failure is not None:
             raise self._failure
-        if self._spool.tell() > REPLACED_KEYS.largest:
+        if self._size > REPLACED_KEYS.largest:
             raise SpecError(f"They need more than {REPLACED_KEYS.largest_text}.")
         path = root / FOLDER / f"{now:%Y%m%dT%H%M%S.%f}Z{ENDING}"
         make_private_directory(path.parent, "The folder for replaced keys")

@@ -34,12 +34,17 @@ class PrefixNumbers:
     def __init__(self) -> None:
         self.prefixes = [b""]
         self._numbers = {b"": 0}
+        self._last, self._last_number = b"", 0  # neighbours mostly share both folders
 
     def of(self, key: bytes) -> int:
+        if self._last_number and key.startswith(self._last):
+            return self._last_number
         folders = FOLDERS.match(key)
         if folders is None:
             return 0
         if number := self._numbers.get(folders[0]):
+            if folders[2]:
+                self._last, self._last_number = folders[0], number
             return number
         for prefix, limit in ((folders[0], MOST_PREFIXES), (folders[1], 2 * MOST_PREFIXES)):
             if prefix not in self._numbers and len(self.prefixes) < limit:

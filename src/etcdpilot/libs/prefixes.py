@@ -73,8 +73,15 @@ class PrefixTree:
             self._open[-1].folders += 1
             self._open.append(PrefixTally(key[: part.end()]))
         self._total += record_bytes
-        own = PrefixTally(key, int(live_bytes > 0), live_bytes, records, record_bytes, is_key=True)
-        self._take(own)
+        if record_bytes >= LARGE_KEY_BYTES:
+            keys = int(live_bytes > 0)
+            self._take(PrefixTally(key, keys, live_bytes, records, record_bytes, is_key=True))
+            return
+        folder = self._open[-1]  # a small key is never named, so it needs no tally of its own
+        folder.keys += live_bytes > 0
+        folder.live_bytes += live_bytes
+        folder.records += records
+        folder.record_bytes += record_bytes
 
     def sizes(self) -> tuple[PrefixSize, ...]:
         """Each key is in exactly one of them. The largest first."""

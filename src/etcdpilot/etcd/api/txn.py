@@ -165,37 +165,38 @@ def all_of(
 
 
 def request_of(txn: Txn) -> pb.TxnRequest:
+    """Its parts are dictionaries: protobuf would copy each message, at three times the cost."""
     return pb.TxnRequest(
-        compare=[_compare(condition) for condition in txn.when],
-        success=[_operation(each) for each in txn.then],
-        failure=[_operation(each) for each in txn.otherwise],
+        compare=map(_compare, txn.when),
+        success=map(_operation, txn.then),
+        failure=map(_operation, txn.otherwise),
     )
 
 
-def _compare(condition: If) -> pb.Compare:
+def _compare(condition: If) -> dict[str, object]:
     key, end = key_range(condition.key, condition.prefix, b"")
-    message = pb.Compare(
-        result=RESULTS[condition.operator], target=TARGETS[condition.aspect], key=key, range_end=end
-    )
-    operand = condition.operand
-    setattr(
-        message,
-        condition.aspect.value,
-        operand if isinstance(operand, int) else as_bytes(operand, "operand"),
-    )
-    return message
+    operand, aspect = condition.operand, condition.aspect
+    return {
+        "result": RESULTS[condition.operator],
+        "target": TARGETS[aspect],
+        "key": key,
+        "range_end": end,
+        aspect.value: operand if isinstance(operand, int) else as_bytes(operand, "operand"),
+    }
 
 
-def _operation(operation: Get | Put | Delete | Txn) -> pb.RequestOp:
+def _operation(operation: Get | Put | Delete | Txn) -> dict[str, object]:
     match operation:
-        case Get():
-            return pb.RequestOp(range=get_request(operation))
         case Put():
-            return pb.RequestOp(put=put_request(operation))
+            key, value = as_bytes(operation.key, "key"), as_bytes(operation.value, "value")
+            lease, previous = lease_id(operation.lease), operation.previous
+            return {"put": {"key": key, "value": value, "lease": lease, "prev_kv": previous}}
+        case Get():
+            return {"range": get_request(operation)}
         case Delete():
-            return pb.RequestOp(delete_range=delete_request(operation))
+            return {"delete_range": delete_request(operation)}
         case Txn():
-            return pb.RequestOp(txn=request_of(operation))
+            return {"txn": request_of(operation)}
 
 
 def get_request(get: Get) -> pb.RangeRequest:
@@ -211,15 +212,6 @@ def set_order(request: pb.RangeRequest, sort_by: SortBy | None, descending: bool
     if sort_by is not None or descending:
         request.sort_target = SORT_TARGETS[sort_by or SortBy.KEY]
         request.sort_order = pb.RangeRequest.DESCEND if descending else pb.RangeRequest.ASCEND
-
-
-def put_request(put: Put) -> pb.PutRequest:
-    return pb.PutRequest(
-        key=as_bytes(put.key, "key"),
-        value=as_bytes(put.value, "value"),
-        lease=lease_id(put.lease),
-        prev_kv=put.previous,
-    )
 
 
 def delete_request(delete: Delete) -> pb.DeleteRangeRequest:

@@ -9,6 +9,7 @@ __lazy_modules__ = ["google.protobuf.message", "etcdpilot.libs.messages"]
 
 import struct
 from collections.abc import Iterator
+from typing import Any
 
 from google.protobuf.message import DecodeError
 
@@ -66,12 +67,16 @@ def names_and_keys(leaf: Leaf) -> Iterator[tuple[bytes, bytes]]:
             yield data[start:middle], key_of(data[middle:end])
 
 
-def key_value(record: bytes) -> KeyValue:
-    """The key-value pair. Corrupt if the bytes are not such a message."""
+def message_of(record: bytes) -> Any:
+    """The message with the key and its value. Corrupt if the bytes are no such message."""
     try:
-        kv = MESSAGES["KeyValue"].FromString(record)
+        return MESSAGES["KeyValue"].FromString(record)
     except DecodeError:
         raise Corrupt("a record is not a key with its value") from None
+
+
+def key_value(record: bytes) -> KeyValue:
+    kv = message_of(record)
     lease = kv.lease & UNSIGNED  # as the table of leases is read
     return KeyValue(kv.key, kv.value, kv.create_revision, kv.mod_revision, kv.version, lease)
 

@@ -12,7 +12,7 @@ from etcdpilot.hosts.concurrency import gather_all
 from etcdpilot.libs.key_tally import HashedKeys, KeyTally
 from etcdpilot.libs.snapshot.bbolt import BoltFile, Corrupt
 from etcdpilot.libs.snapshot.mvcc import read_revisions, records
-from etcdpilot.libs.snapshot.records import is_tombstone, key_value
+from etcdpilot.libs.snapshot.records import is_tombstone, message_of
 from etcdpilot.model.errors import EtcdpilotError
 from etcdpilot.model.key_counts import KeyCounts, PrefixCount
 from etcdpilot.model.knowledge import Known, Unknown
@@ -106,10 +106,11 @@ async def read_snapshot(path: Path, prefix: bytes, into: HashedKeys, extra_time:
     keys = size = 0  # since the last pause
     with BoltFile.open(path) as database:
         for name, record in records(database):
-            pair = key_value(record)
+            pair = message_of(record)
+            key = pair.key
             # A restore that raises the revision leaves the empty key, which no client can read.
-            if pair.key and pair.key.startswith(prefix) and not pair.key.startswith(OWN):
-                into.add(pair.key, None if is_tombstone(name) else pair.value)
+            if key and key.startswith(prefix) and not key.startswith(OWN):
+                into.add(key, None if is_tombstone(name) else pair.value)
             keys, size = keys + 1, size + len(record)
             if size > BYTES_BETWEEN_PAUSES:
                 extra_time.note(keys, size)
