@@ -14,28 +14,48 @@ from etcdpilot.model.reports.starts import Crash, LogReport, StartFault
 from etcdpilot.model.sentences import clean
 from etcdpilot.observing.starts.causes import LONGEST, Outlook, cause_of, printable_line, words_of
 
+
+class AnyPattern:
+    """Is the same as one pattern with `|`, but faster. `re` tries each alternative at each
+    character of a line, while it skips ahead to the literal beginning of a single one."""
+
+    def __init__(self, *patterns: str) -> None:
+        self._patterns = tuple(map(re.compile, patterns))
+
+    def search(self, line: str) -> bool:
+        return any(pattern.search(line) for pattern in self._patterns)
+
+    def match(self, line: str) -> bool:
+        return any(pattern.match(line) for pattern in self._patterns)
+
+
 SHOWN = 300  # characters of a line
 REPEATED = 2  # runs in a row
 NEXT_RUN = "-- another invocation --"
-BEGINS = re.compile(rf'"msg":"Running: "|etcdmain: etcd Version: |^{NEXT_RUN}$|^Starting .*\.\.\.$')
+BEGINS = AnyPattern(
+    '"msg":"Running: "', "etcdmain: etcd Version: ", rf"^(?:{NEXT_RUN}|Starting .*\.\.\.)$"
+)
 # The process ends before it has printed anything else, or systemd starts none.
-AT_ONCE = re.compile(
-    r"^(?:flag |invalid |bad flag|etcdpilot |Dependency failed|Assertion failed|Condition check)"
-    r"|^[^{]* was skipped because |\.service: .* Refusing\.$|^(?:nohup|setsid): failed to "
+AT_ONCE = AnyPattern(
+    r"^(?:flag |invalid |bad flag|etcdpilot |Dependency failed|Assertion failed|Condition check)",
+    r"^[^{]* was skipped because ",
+    r"\.service: .* Refusing\.$",
+    r"^(?:nohup|setsid): failed to ",
 )
 VERSION = re.compile(r'(?:"etcd-version":"|etcdmain: etcd Version: )(\d+\.\d+\.\d+)')
 SERVES = re.compile(r"ready to serve client requests")
-STOPS = re.compile(
-    r"received signal; shutting down|received \w+ signal, shutting down|^Stopping .*\.\.\.$"
-)
-FATAL = re.compile(
-    r'^(?:panic|fatal error): |^\{"level":"(?:fatal|panic|dpanic)"|^\S+ \S+ C \| |^\S+\t(?:fatal|panic)\t'
-    r'|^time="[^"]*" level=fatal |^flag provided but not defined|^flag needs an argument|^bad flag syntax'
-    r'|^invalid (?:boolean )?value "|"msg":"failed to verify flags"|etcdmain: error verifying flags'
-    r"|^etcdpilot (?:does not let|keeps) |^(?:exec |standard_init_linux).*exec format error"
-    r"|^(?:nohup|setsid): failed to "
+STOPS = AnyPattern(r"received (?:signal;|\w+ signal,) shutting down", r"^Stopping .*\.\.\.$")
+FATAL = AnyPattern(
+    r'^(?:(?:panic|fatal error): |\{"level":"(?:fatal|panic|dpanic)"|\S+ \S+ C \| |\S+\t(?:fatal|panic)\t)',
+    r'^(?:time="[^"]*" level=fatal |flag provided but not defined|flag needs an argument|bad flag syntax)',
+    r'^(?:invalid (?:boolean )?value "|etcdpilot (?:does not let|keeps) |(?:nohup|setsid): failed to )',
+    r"^(?:exec |standard_init_linux).*exec format error",
+    '"msg":"failed to verify flags"',
+    "etcdmain: error verifying flags",
     # These are logged as warnings, and etcd exits with code 0.
-    r"|the member has been permanently removed from the cluster|removed self from cluster|I've been removed"
+    "the member has been permanently removed from the cluster",
+    "removed self from cluster",
+    "I've been removed",
 )
 OF_SYSTEMD = re.compile(
     r"\S+\.service:? |(?:Start|Stopp)(?:ing|ed) |Failed to start |(?:Dependency|Assertion) failed "
