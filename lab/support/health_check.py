@@ -6,6 +6,7 @@ does not judge backups, certificates or timers, which many tests neglect on purp
 """
 
 import asyncio
+import os
 import secrets
 import sys
 from functools import partial
@@ -63,8 +64,9 @@ def check(call) -> None:
         faults = asyncio.run(faults_of(call.choose_cluster()))
     except (ClusterFailed, HostFailed) as error:
         faults = [f"{error.what} {error.why}"]
-    print("\n".join(faults) or "healthy")
-    sys.exit(1 if faults else 0)
+    print("\n".join(faults) or "healthy", flush=True)
+    # After a fork from all modules, the interpreter's clean-up takes longer than the check.
+    os._exit(1 if faults else 0)
 
 
 if __name__ == "__main__":

@@ -51,10 +51,7 @@ class Restoring(Cluster):
     def run_slow_command(self, *words: str) -> str:
         """Run a command that may take minutes, as with half a gigabyte of data on a busy machine.
         Returns its output."""
-        process = self.begin(*words)
-        out, err = process.communicate(timeout=1200)
-        assert process.returncode == 0, out + err
-        return out
+        return self.run(*words, patience=1200).out
 
     def check_after_kill(self) -> None:
         """Check only that the old data are still there: a restore stops the cluster on purpose."""
