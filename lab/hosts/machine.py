@@ -25,6 +25,7 @@ from lab.hosts.base import DEBIAN_12, System, base_folder
 from lab.hosts.disks import disks, remove_disks
 from lab.hosts.ledger import Run
 from lab.hosts.network import Node
+from lab.support.go_settings import go_settings, kubernetes_settings
 from lab.support.programs import LabError, run, succeeds
 
 # Here, etcdpilot stores the programs of etcd on a host, with a directory for each version.
@@ -211,6 +212,7 @@ class Machine:
         cgroups.remove_cgroup(self.group)
 
     def _nspawn(self) -> list[str]:
+        settings = kubernetes_settings() if self.record.node_image else go_settings()
         return [
             "systemd-nspawn",
             "--quiet",
@@ -229,6 +231,7 @@ class Machine:
             "--capability=CAP_NET_ADMIN",  # for a firewall in its own network namespace
             *(self._node_options() if self.record.node_image else ()),
             "--boot",
+            *(f"systemd.setenv={name}={value}" for name, value in settings.items()),
         ]
 
     def _node_options(self) -> list[str]:

@@ -391,8 +391,10 @@ PLACES = "/etc /usr/local /usr/lib/systemd /opt /app/allblue/etcd"
 
 def state_of(host: Host) -> str:
     """What `adopt` must not change: the process, and every file that belongs to etcd."""
+    # To hash the programs takes a second. Their inode or its time would show any write.
+    describe = r"-size +1024k -printf '%p %s %i %C@\n' -o -exec sha256sum {} +"
     return host.output_of(
-        f"{PROCESSES} find {PLACES} -newer /proc/1/comm -type f 2>/dev/null | sort | xargs sha256sum"
+        rf"{PROCESSES} find {PLACES} -newer /proc/1/comm -type f \( {describe} \) 2>/dev/null | sort"
     )
 
 

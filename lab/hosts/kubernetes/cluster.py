@@ -69,8 +69,8 @@ class Kubeadm:
         if not releases:
             raise LabError(f"needs etcd {' or '.join(_ETCD)}: run lab/bin/binaries")
         self.etcd = releases[0]
-        self._etcd_tag = f"{self.etcd.name}-0"
-        self.etcd_image = f"{REPOSITORY}/etcd:{self._etcd_tag}"
+        self.etcd_tag = f"{self.etcd.name}-0"
+        self.etcd_image = f"{REPOSITORY}/etcd:{self.etcd_tag}"
 
     @classmethod
     @contextmanager
@@ -114,7 +114,7 @@ class Kubeadm:
             raise LabError(f"{host.name} cannot be a node: {host.journal('prepare-node')}")
         _import(host, ARCHIVE)
         layers = (shell_layer(node_folder()), programs(*sorted(self.etcd.glob("etcd*"))))
-        self.load(ContainerImage(f"etcd:{self._etcd_tag}", layers), hosts=[host])
+        self.load(ContainerImage(f"etcd:{self.etcd_tag}", layers), hosts=[host])
         use_api_server(host, self.first)
         install_etcdpilot(host)
 
@@ -176,7 +176,7 @@ class Kubeadm:
             "kubernetesVersion": f"v{KUBERNETES}",  # otherwise kubeadm looks it up
             "imageRepository": REPOSITORY,
             "controlPlaneEndpoint": f"{API}:6443",
-            "etcd": {"local": {"imageTag": self._etcd_tag}},
+            "etcd": {"local": {"imageTag": self.etcd_tag}},
             "dns": {"imageTag": DNS_TAG},
             **settings,
         }

@@ -26,6 +26,7 @@ from lab.hosts.kubernetes.namespaces import Namespace
 from lab.hosts.kubernetes.node_image import node_folder, why_no_nodes
 from lab.hosts.kubernetes.volumes import STORAGE_CLASS
 from lab.hosts.laboratory import Lab
+from lab.support.go_settings import kubernetes_settings
 from lab.support.paths import ROOT
 from lab.support.programs import LabError
 
@@ -45,7 +46,7 @@ class LabWithKubectl(Lab):
         folders = (Path(sys.executable).parent, kubernetes_folder(), helm_folder())
         path = os.pathsep.join([*map(str, folders), os.environ["PATH"]])
         own = {"PATH": path, "KUBECONFIG": str(self.home / ".kube/config")}
-        return super().environment(**{**own, **more})
+        return super().environment(**{**kubernetes_settings(), **own, **more})
 
 
 class Playground:
@@ -73,7 +74,7 @@ class Playground:
         lab = LabWithKubectl.up(nodes, owner=owner, purpose=purpose, node_image=str(node_folder()))
         try:
             cluster = Kubeadm(lab)
-            cluster.build(1, controllerManager=_ALONE, scheduler=_ALONE)
+            cluster.build(1, **_frugal_control_plane(cluster))
             for host in lab.hosts[1:]:
                 cluster.join_worker(host)
             playground = cls(lab, is_kept=owner is not None)
@@ -180,5 +181,20 @@ class Playground:
             pod_images.load(image, node)
 
 
+def _frugal_control_plane(cluster: Kubeadm) -> dict[str, object]:
+    """Each forwarded port needs two TLS handshakes, which cost less with ECDSA than with RSA."""
+    variables = [{"name": name, "value": value} for name, value in kubernetes_settings().items()]
+    tuned = {"extraEnvs": variables}
+    return {
+        "encryptionAlgorithm": "ECDSA-P256",
+        "etcd": {"local": {"imageTag": cluster.etcd_tag} | tuned},
+        "apiServer": tuned,
+        "controllerManager": _ALONE | tuned,
+        "scheduler": _ALONE | tuned,
+    }
+
+
 def _present() -> list[str]:
-    return [each for each in _RELEASES if (etcd_folder() / each).is_dir()]
+    present = [each for each in _RELEASES if (etcd_folder() / each).is_dir()]
+    first_of_minor = {each.rpartition(".")[0]: each for each in reversed(present)}
+    return sorted(first_of_minor.values())

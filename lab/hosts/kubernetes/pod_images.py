@@ -30,6 +30,7 @@ from etcdpilot.features.operator.manifests import FOLDER
 from lab.hosts.host import Host
 from lab.hosts.kubernetes.cluster import PATIENCE
 from lab.hosts.kubernetes.images import REPOSITORY
+from lab.support.go_settings import go_settings
 from lab.support.paths import ROOT
 
 SOURCE = ROOT / "src" / "etcdpilot"
@@ -90,15 +91,13 @@ def etcd_name(release: str, *, with_shell: bool = False) -> str:
 def of_etcd(folder: Path, *, with_shell: bool = False) -> PodImage:
     """Like the official image, it has three binaries and no entrypoint. `folder`: of a release.
     `with_shell`: also sh and a few tools, to imitate the images of others."""
-    files: dict[str, Path | bytes] = {
-        f"usr/local/bin/{each.name}": each for each in folder.glob("etcd*")
-    }
+    programs = {f"usr/local/bin/{each.name}": each for each in folder.glob("etcd*")}
+    layers = [PackedLayer({**programs, **_libraries(programs.values()), "etc/passwd": _USERS})]
     if with_shell:
-        files |= _shell()
-    files |= _libraries(each for each in files.values() if isinstance(each, Path))
-    layer = PackedLayer({**files, "etc/passwd": _USERS})
-    config = {"Env": ["PATH=/usr/local/bin:/usr/bin:/bin"], "Cmd": ["/usr/local/bin/etcd"]}
-    return PodImage(etcd_name(folder.name, with_shell=with_shell), (layer,), config)
+        layers.append(PackedLayer(_shell() | _libraries(_shell().values())))
+    variables = {"PATH": "/usr/local/bin:/usr/bin:/bin"} | go_settings()
+    config = {"Env": list(map("=".join, variables.items())), "Cmd": ["/usr/local/bin/etcd"]}
+    return PodImage(etcd_name(folder.name, with_shell=with_shell), tuple(layers), config)
 
 
 def with_tools(image: PodImage, name: str, tools: Iterable[str]) -> PodImage:
@@ -162,26 +161,24 @@ def _write(path: Path, image: PodImage, present: Collection[str]) -> None:
         schemaVersion=2,
         mediaType=f"{_OCI}.manifest.v1+json",
         config=_described("config.v1+json", config),
-        layers=[_described("layer.v1.tar", each.content) for each in image.layers],
+        layers=[_described("layer.v1.tar", each.content, each.digest) for each in image.layers],
     )
     named = {"annotations": {"io.containerd.image.name": image.name}}
-    blobs = [
-        config,
-        manifest,
-        *(each.content for each in image.layers if each.digest not in present),
-    ]
+    blobs = {_digest(each): each for each in (config, manifest)}
+    blobs |= {each.digest: each.content for each in image.layers if each.digest not in present}
     files = {
         "oci-layout": _json(imageLayoutVersion="1.0.0"),
         "index.json": _json(
             schemaVersion=2, manifests=[_described("manifest.v1+json", manifest) | named]
         ),
-        **{f"blobs/{_digest(each).replace(':', '/')}": each for each in blobs},
+        **{f"blobs/{digest.replace(':', '/')}": each for digest, each in blobs.items()},
     }
     path.write_bytes(PackedLayer(files).content)
 
 
-def _described(kind: str, content: bytes) -> dict[str, object]:
-    return {"mediaType": f"{_OCI}.{kind}", "digest": _digest(content), "size": len(content)}
+def _described(kind: str, content: bytes, digest: str = "") -> dict[str, object]:
+    digest = digest or _digest(content)
+    return {"mediaType": f"{_OCI}.{kind}", "digest": digest, "size": len(content)}
 
 
 def _json(**fields: object) -> bytes:
