@@ -116,8 +116,10 @@ def chromium_at(server: Server) -> Iterator[Any]:
     if program is None:
         pytest.skip("no Chromium on this machine; lab/bin/prepare installs it")
     with playwright.sync_playwright() as driver:
-        started = driver.chromium.launch(executable_path=program, args=[ONLY_LOOPBACK])
-        found = started.new_page(viewport={"width": 1440, "height": 900})
+        # An emulated GPU and a turning sign would keep a processor busy.
+        options = [ONLY_LOOPBACK, "--disable-gpu", "--disable-software-rasterizer"]
+        started = driver.chromium.launch(executable_path=program, args=options)
+        found = started.new_page(viewport={"width": 1440, "height": 900}, reduced_motion="reduce")
         found.set_default_timeout(PATIENCE * 1000)
         playwright.expect.set_options(timeout=PATIENCE * 1000)
         problems: list[str] = []
