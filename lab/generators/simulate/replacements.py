@@ -26,6 +26,7 @@ from cryptography.hazmat.primitives.kdf import scrypt
 import etcdpilot
 from etcdpilot.applying import outside_signer
 from etcdpilot.console.repair.heartbeat import Heartbeat
+from etcdpilot.etcd import http_session
 from etcdpilot.etcd.api import snapshots
 from etcdpilot.etcd.transport import connections, dialer
 from etcdpilot.etcd.v2 import v2_api
@@ -73,6 +74,7 @@ LONGEST_PAUSE = 8.0
 PURE = (
     process_options.canonical,
     dialer.client_hello,
+    http_session.context_for,
     cluster_file.interpret,
     certificate_parser.read_certificates,
     certificate_parser.load_certificates,
@@ -250,6 +252,8 @@ def replace_everywhere(patch, pairs):
     """Each pair is a function or a value of etcdpilot, and what takes its place."""
     replaced = {id(real): stand_in for real, stand_in in pairs}
     for module in all_modules():
+        if replaced.keys().isdisjoint(map(id, vars(module).values())):
+            continue  # most modules; this test is several times as fast as the loop
         for name, value in list(vars(module).items()):
             if id(value) in replaced:
                 patch.setattr(module, name, replaced[id(value)])

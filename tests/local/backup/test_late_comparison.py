@@ -2,6 +2,7 @@
 
 import asyncio
 import shutil
+from functools import partial
 from pathlib import Path
 
 import pytest
@@ -9,6 +10,8 @@ import pytest
 from etcdpilot.model.etcd.comparison import LARGEST_TO_HASH
 from etcdpilot.testing.local_cluster import LocalCluster
 from lab.support.etcd_versions import usual_etcd
+from lab.support.extent import LONG
+from lab.support.forking import AS_FILE
 from lab.support.local.commands import Folder
 from lab.support.local.snapshot_lab import fill_in_bulk
 
@@ -17,25 +20,15 @@ pytestmark = [pytest.mark.local, pytest.mark.timeout(900)]
 CANARY = b"A" * 64
 OTHER = CANARY[:-1] + b"B"
 LATE = "promote etcd-2 to voter, if etcd-0 and etcd-1 have the same keys"
-# As with gigabytes, the diagnosis has no time to compare the keys. KILL ends it before it promotes.
-PROGRAM = """
-import os
-from etcdpilot.applying import late_comparison
-from etcdpilot.observing.members import digests
-from etcdpilot.observing.probes import snapshot_keys
-digests.LARGEST_FOR_BRIEF = snapshot_keys.SMALLEST = 0
-if os.environ.get("KILL"):
-    late_comparison.promote_if_equal = lambda *_: os._exit(9)
-from etcdpilot.__main__ import run
-run()
-"""
+PROGRAM = (*AS_FILE, str(Path(__file__).with_name("as_if_large.py")))
+KEYS = LARGEST_TO_HASH // 9000 if LONG else 200
 
 
 @pytest.fixture(scope="module")
 def cluster(tmp_path_factory):
     async def fill():
         async with made.client(timeout=60) as client:
-            await fill_in_bulk(client, LARGEST_TO_HASH // 9000, 10_000)
+            await fill_in_bulk(client, KEYS, 10_000)
             await client.kv.put("canary", CANARY)
             await client.kv.put("after", "it")
 
@@ -50,9 +43,9 @@ def repair(cluster, *words, **variables):
 
 
 def run(cluster, *words, **variables):
-    process = Folder.at(cluster.directory).begin_python("-c", PROGRAM, *words, "--yes", **variables)
-    output = "".join(filter(None, process.communicate(timeout=600)))
-    return process.returncode, " ".join(output.split())
+    folder = Folder.at(cluster.directory, **variables)
+    ended = folder.run(*words, "--yes", program=PROGRAM, code=None, patience=600)
+    return ended.code, " ".join((ended.out + ended.err).split())
 
 
 def data_of(cluster, name):
@@ -110,17 +103,17 @@ def test_a_learner_never_votes_for_a_leader_with_other_keys_even_after_an_interr
     database = data_of(cluster, "etcd-1") / "member/snap/db"
     database.write_bytes(database.read_bytes().replace(CANARY, OTHER))
     cluster.start()
-    folder = Folder.at(cluster.directory)
-    folder.run("member", "move-leader", "etcd-1")
+    usual = partial(Folder.at(cluster.directory, WITH_TIME="yes").run, program=PROGRAM)
+    usual("member", "move-leader", "etcd-1")
     lose_disk(cluster)
 
     assert repair(cluster, KILL="yes")[0] == 9
-    findings = folder.run("-o", "json", "doctor", "--compare-data", code=None).document["findings"]
+    findings = usual("-o", "json", "doctor", "--compare-data", code=None).document["findings"]
     (differ,) = (each for each in findings if each["rule"] == "DATA-002")
     assert differ["where"] == "cluster"  # the learner gives its leader no majority
 
-    assert LATE in " ".join(folder.run("apply", "--dry-run").out.split())
-    promotion = folder.run("member", "promote", "--yes", code=None)
+    assert LATE in " ".join(usual("apply", "--dry-run").out.split())
+    promotion = usual("member", "promote", "--yes", code=None)
     assert promotion.code != 0 and "etcdpilot repair" in promotion.err, promotion
     assert "etcdpilot apply" not in promotion.err
     assert voters_and_canaries(cluster) == {"etcd-0": CANARY, "etcd-1": OTHER}

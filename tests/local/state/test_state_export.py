@@ -15,7 +15,14 @@ from etcdpilot.model.errors import Refused, SpecError
 from etcdpilot.model.state.locks import Controller
 from etcdpilot.state import sealed_copy
 from etcdpilot.state.directory import KeptPair, StateFolder
-from etcdpilot.state.export import derived_key, export_state, import_state, opened_export
+from etcdpilot.state.export import (
+    derived_key,
+    export_state,
+    files_of,
+    import_state,
+    opened_export,
+    payload_of,
+)
 from etcdpilot.state.migrate import OLD_EXPORT
 from etcdpilot.state.records import ADDRESSES, AUTHORITIES, CONTROLLER, IDENTITY, ISSUED, Identity
 from etcdpilot.state.restores import note_former
@@ -43,6 +50,11 @@ def contents(root: Path) -> dict[str, bytes]:
     return {
         str(path.relative_to(root)): path.read_bytes() for path in root.rglob("*") if path.is_file()
     }
+
+
+def exported_files(state: StateFolder) -> dict[str, bytes]:
+    """Leave out the encryption, for which age spends a second in each direction."""
+    return files_of(payload_of(state), "file")
 
 
 def test_what_is_exported_is_there_again_after_the_import(
@@ -100,7 +112,7 @@ def test_an_empty_state_directory_cannot_be_exported(tmp_path: Path) -> None:
 def test_the_state_of_another_cluster_is_never_written_over(
     state: StateFolder, tmp_path: Path
 ) -> None:
-    found = opened_export(export_state(state, "p"), "p", "file")
+    found = exported_files(state)
     with pytest.raises(SpecError, match="prod"):
         import_state(writing(writing(tmp_path / "two")), "dev", found, "file")
     other = writing(tmp_path / "two")
@@ -118,7 +130,7 @@ def test_an_import_keeps_newer_keys_and_removes_files_that_are_not_in_the_copy(
 ) -> None:
     """Messages about damaged files recommend an import, and the copy may be from before a rotation
     of the authorities."""
-    found = opened_export(export_state(state, "p"), "p", "file")
+    found = exported_files(state)
     for number in (1, 2):
         new = KeptPair("certificate", f"key {number}")
         state.write_pair(AUTHORITIES.pair("peer-ca"), new)
@@ -135,7 +147,7 @@ def test_the_state_from_after_a_restore_replaces_the_one_from_before(
     """Another machine has restored the cluster."""
     note_former(state, PROD, "2030-01-01")
     state.write(IDENTITY, replace(PROD, token="new"))
-    found = opened_export(export_state(state, "p"), "p", "file")
+    found = exported_files(state)
     other = writing(tmp_path / "two")
     other.write(IDENTITY, PROD)
     import_state(other, "prod", found, "file")

@@ -65,6 +65,8 @@ def other_ways_to_read(tree: ast.AST):
     for node in ast.walk(tree):
         if not isinstance(node, ast.Call) or not isinstance(node.func, ast.Attribute):
             continue
+        if not any(word in node.func.attr for word in ("read", "load")):
+            continue  # most calls; to write them all as text takes seconds
         called, first = ast.unparse(node.func), ast.unparse(node.args[0]) if node.args else ""
         if (
             (node.func.attr in ("read_text", "read_bytes") and not node.args)
@@ -74,7 +76,7 @@ def other_ways_to_read(tree: ast.AST):
             yield called
         elif node.func.attr == "load_cert_chain" and first not in ("chain", "certificates"):
             yield called  # these two are pipes with clean PEM
-        elif "load_pem_x509" in called and not first.startswith("certificate_request("):
+        elif "load_pem_x509" in node.func.attr and not first.startswith("certificate_request("):
             yield called
 
 

@@ -207,7 +207,7 @@ def test_the_first_steps_of_a_new_cluster_do_not_wait_for_the_import_of_grpc():
 def calls_in_source() -> list[tuple[str, str, ast.Call]]:
     """Each with its file, and the name of what it calls."""
     return [
-        (file, ast.unparse(node.func).rpartition(".")[2], node)
+        (file, getattr(node.func, "attr", None) or getattr(node.func, "id", ""), node)
         for file, tree in modules().items()
         for node in ast.walk(tree)
         if isinstance(node, ast.Call)
@@ -236,7 +236,7 @@ def test_kinds_of_steps_are_grouped_only_by_their_traits():
         for node in ast.walk(tree):
             if isinstance(node, ast.Assign):
                 group = node.value
-            elif isinstance(node, ast.Call) and ast.unparse(node.func) == "isinstance":
+            elif isinstance(node, ast.Call) and getattr(node.func, "id", "") == "isinstance":
                 group = node.args[1]
             else:
                 continue

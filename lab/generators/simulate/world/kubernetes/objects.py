@@ -4,6 +4,8 @@ import json
 import re
 from datetime import UTC, datetime
 
+import msgspec
+
 from etcdpilot.kube.interface import KubeConflict, KubeNotFound
 
 SERVER = "https://192.0.2.1:6443"
@@ -12,7 +14,7 @@ REQUIREMENT = re.compile(r"(!?)([^=!,]+)(?:(!?)==?([^,]*))?")
 
 
 def copied(document):
-    return json.loads(json.dumps(document))
+    return msgspec.json.decode(json.dumps(document))
 
 
 def moment(seconds):

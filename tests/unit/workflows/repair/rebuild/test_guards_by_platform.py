@@ -46,9 +46,9 @@ from tests.unit.workflows.stopped_members import request
 
 ROOT = Path(__file__).parents[5]
 ALL_OPTIONS = "--rebuild --accept-data-loss --lost new"
-# AuthUserAdd, AuthRoleAdd, AuthUserGrantRole and AuthEnable.
+# AuthUserAdd with a hash, as since etcd 3.5, AuthRoleAdd, AuthUserGrantRole and AuthEnable.
 ENABLING_AUTH = (
-    *(request(1100, b"root", b"x"), request(1200, b"root")),
+    *(request(1100, b"root", b"", b"", b"aGFzaA=="), request(1200, b"root")),
     *(request(1104, b"root", b"root"), request(1000)),
 )
 NEW_RUNS = LostMemberProbes({"new": ("h1", "http://new:2380")})
