@@ -20,7 +20,7 @@ SEED = int(os.environ.get("ETCDPILOT_SEED") or 1)
 TURNS = 4  # so many seeds in a row run all cases that take turns
 # The load while a test changes a cluster. 100 writes a second would keep one of two processors
 # busy.
-WRITES_PER_SECOND = 100 if FULL else 20
+WRITES_PER_SECOND = 100 if FULL else 20 if LONG else 10
 
 only_long = pytest.mark.skipif(not LONG, reason="runs only with ETCDPILOT_LONG=1")
 

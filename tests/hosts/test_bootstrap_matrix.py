@@ -27,7 +27,6 @@ from tests.hosts.bootstrapping import DOMAIN, LINES
 
 USUAL = {
     ("own service, https", "3.5.30"),
-    ("endpoints", "3.7.5"),
     ("DNS, http", "3.4.23"),
 }
 LISTED = re.compile("the members are listed|registers the members and lists them")

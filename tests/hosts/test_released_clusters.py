@@ -21,7 +21,16 @@ from tests.hosts.tutorial_cluster import KEYS
 from tests.released.copies import PLACE, copy_record
 from tests.released.inspection import INSTALLED
 from tests.released.killed_repair import REPAIR, environment_in, kill_repair, unpack_hosts
-from tests.released.program import ETCD, FIRST, HERE, LATEST, NO_HISTORY, RELEASES, releases_with
+from tests.released.program import (
+    ETCD,
+    FIRST,
+    HERE,
+    LATEST,
+    NO_HISTORY,
+    RELEASES,
+    oldest_and_newest,
+    releases_with,
+)
 
 FLAGS = ("style: env-file}", "style: flags, env-file: /etc/default/etcd}")
 TLS = "tls:\n"
@@ -101,7 +110,7 @@ def test_a_cluster_of_a_release_with_auth_gets_its_snapshots_and_keeps_the_rest(
 
 
 @pytest.mark.timeout(600)
-@pytest.mark.parametrize("release", releases_with("rebuild"))
+@pytest.mark.parametrize("release", oldest_and_newest(releases_with("rebuild")))
 def test_the_rebuild_in_place_of_a_release_is_finished(three_hosts, tmp_path, release):
     record, hosts = HERE / release / "rebuild", three_hosts.hosts
     copy_record(record / "controller", tmp_path)

@@ -9,6 +9,7 @@ import pytest
 from lab.hosts.engine_image import why_no_engines
 from lab.hosts.installations.containers import CLUSTER, THREE, booted, site
 from lab.hosts.installations.own_cluster import Site
+from lab.support.extent import LONG
 from lab.support.waits import until
 from tests.hosts.etcdctl_ledger import EtcdctlLedger
 from tests.hosts.host_option import problems
@@ -34,7 +35,8 @@ def test_compose_keeps_every_write_through_the_loss_of_a_member_and_of_the_major
     ledger.verify()
     lose_the_majority(site, controller, guide, ledger)
     ledger.verify()
-    regret(site, controller, guide)
+    if LONG:  # the story of foreign units does the same with the same scripts
+        regret(site, controller, guide)
     site.down_and_up(*THREE)
     ledger.verify()
 

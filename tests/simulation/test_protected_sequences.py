@@ -8,6 +8,7 @@ from lab.generators.simulate.health import why_unhealthy
 from lab.generators.simulate.protecting import protected
 from lab.generators.simulate.sequence import FAILED, live, shrink, story
 from lab.generators.simulate.world.world import CLIENT_KEY
+from lab.support.extent import LONG
 
 
 def test_the_last_recorded_write_is_restored(begin):
@@ -21,7 +22,7 @@ def test_the_last_recorded_write_is_restored(begin):
 
 @pytest.mark.timeout(2400)
 def test_the_advice_still_leads_to_a_healthy_cluster(site):
-    for seed in range(1, 9):
+    for seed in range(1, 9 if LONG else 4):
         sequence = protected(draw(seed), seed)
         if (run := live(site, sequence)).ending == FAILED:
             pytest.fail(story(seed, *shrink(site, sequence, run)), pytrace=False)

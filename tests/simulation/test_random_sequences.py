@@ -16,8 +16,8 @@ from lab.support.extent import in_turn, long_case, only_long
 
 SEEDS = [
     pytest.param(range(1, 5), marks=pytest.mark.quick),
-    range(5, 13),
-    long_case(range(13, 21)),
+    range(5, 9),
+    long_case(range(9, 21)),
     long_case(in_turn(range(21, 61))),
 ]
 

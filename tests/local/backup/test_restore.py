@@ -59,6 +59,7 @@ def test_a_restored_cluster_holds_what_the_snapshot_holds_under_a_new_identity(
     assert len(cluster.renamed_data_directories()) == 3 and "etcdpilot undo " in said
 
 
+@only_long
 def test_a_restore_that_was_killed_at_any_step_is_finished_by_the_same_command(
     cluster: Restoring,
 ) -> None:
@@ -66,16 +67,18 @@ def test_a_restore_that_was_killed_at_any_step_is_finished_by_the_same_command(
     snapshot = saved(cluster)
     cluster.run("ctl", "--", "put", "kept", "written later")
     cluster.remember_data()
-    moments = in_turn(EVERY_MOMENT) if LONG else ("before:2",)
+    moments = in_turn(EVERY_MOMENT)
     runs = cluster.run_with_kills(
         "restore", "s.db", "--yes", again=("restore", "--yes"), moments=moments
     )
-    assert LONG or runs == 10, "one killed run for each of the nine steps, and a complete one"
+    if moments == ("before:2",):
+        assert runs == 10, "one killed run for each of the nine steps, and a complete one"
     require_healthy(cluster)
     assert cluster.compared_with(snapshot).differences == ()
     cluster.old_data_is_there()
 
 
+@only_long
 def test_a_restore_that_has_stopped_the_members_is_cancelled_as_advised(cluster: Restoring) -> None:
     up(cluster, NEWEST)
     saved(cluster)

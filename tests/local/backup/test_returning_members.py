@@ -268,6 +268,7 @@ def test_doctor_advises_to_continue_an_interrupted_restore(cluster: Restoring) -
     require_healthy(cluster, 1)
 
 
+@only_long
 def test_a_repeated_recovery_keeps_what_the_old_majority_has_written_meanwhile(
     cluster: Restoring,
 ) -> None:

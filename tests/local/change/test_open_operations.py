@@ -8,6 +8,7 @@ from pathlib import Path
 
 import pytest
 
+from lab.support.extent import only_long
 from lab.support.local.changing import KILLED, Cluster
 
 pytestmark = [pytest.mark.local, pytest.mark.timeout(300)]
@@ -52,6 +53,7 @@ def test_a_restore_whose_ca_keys_are_lost_is_finished_after_a_rescue(cluster: Cl
     cluster.check_health()
 
 
+@only_long
 def test_an_interrupted_restore_is_continued_also_after_a_complete_one(cluster: Cluster):
     cluster.run("restore", "--yes")
     assert cluster.run_and_kill("after:4", "restore", "s.db", "--yes").code == KILLED

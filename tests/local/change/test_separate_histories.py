@@ -146,9 +146,10 @@ def snapshot_with(keys, folder):
 
 @pytest.mark.parametrize(
     ("of_two", "of_one", "later_writes"),
-    [([b"a", b"b"], [b"own"], 10), pytest.param([b"a"], [b"a", b"own"], 0, marks=only_long)],
+    [([b"a", b"b"], [b"own"], 10), ([b"a"], [b"a", b"own"], 0)],
     ids=["behind, with later writes", "ahead"],
 )
+@only_long
 def test_a_member_restored_from_another_snapshot_is_not_replaced(
     tmp_path, of_two, of_one, later_writes
 ):

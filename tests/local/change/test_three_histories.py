@@ -8,7 +8,7 @@ from contextlib import contextmanager
 import pytest
 
 from lab.support.etcd_versions import usual_etcd
-from lab.support.extent import long_case
+from lab.support.extent import only_long
 from lab.support.local import changing
 from lab.support.waits import until
 
@@ -69,7 +69,8 @@ def cluster(tmp_path):
         cluster.close()
 
 
-@pytest.mark.parametrize("command", ["recover quorum", long_case("repair")])
+@pytest.mark.parametrize("command", ["recover quorum", "repair"])
+@only_long
 def test_the_named_history_is_kept_although_another_stopped_one_is_longer(cluster, command):
     ended = cluster.run(*command.split(), "--member", "etcd-1", "--yes")
     keys = cluster.run("kv", "get", "/only/", "--prefix").out

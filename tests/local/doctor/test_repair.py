@@ -56,6 +56,7 @@ def test_a_stopped_member_is_started_only_after_consent_and_a_backup(cluster):
     cluster.check_health()
 
 
+@only_long
 def test_a_member_without_data_is_replaced_although_the_repair_is_killed(cluster):
     lose_data(cluster, "etcd-2")
     assert cluster.run_and_kill("after:5", "repair", "--yes").code == -signal.SIGKILL

@@ -119,6 +119,7 @@ def test_a_dead_member_is_replaced_and_its_data_stays_aside(cluster: Cluster, et
     cluster.assert_healthy_and_unchanged("etcd-0", "etcd-1", "etcd-2")
 
 
+@only_long
 def test_a_member_without_its_data_is_never_started_under_its_old_identity(
     cluster: Cluster, etcd: Etcd
 ):
@@ -220,6 +221,7 @@ def test_a_learner_of_an_interrupted_command_is_promoted(cluster: Cluster):
     cluster.assert_healthy_and_unchanged("etcd-0", "etcd-1", "etcd-2", "etcd-3")
 
 
+@only_long
 def test_a_learner_that_is_no_longer_in_the_cluster_file_is_removed(cluster: Cluster):
     cluster.begin_with(3)
     client, peer = cluster.ports[3]
@@ -312,6 +314,7 @@ def test_a_change_that_was_interrupted_at_any_step_is_finished_by_the_same_comma
     cluster.assert_healthy_and_unchanged(*names)
 
 
+@only_long
 def test_a_member_that_does_not_start_with_a_new_option_gets_its_old_options_back(
     cluster: Cluster, etcd: Etcd
 ):

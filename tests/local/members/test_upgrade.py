@@ -80,6 +80,7 @@ def test_upgrades_through_the_minor_releases_succeed_during_writes_and_skipping_
     )
 
 
+@only_long
 def test_an_interrupted_upgrade_is_finished_by_the_same_command(
     cluster: Cluster,
 ):

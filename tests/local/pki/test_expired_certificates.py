@@ -200,6 +200,7 @@ def test_without_a_client_port_the_peer_port_and_the_unit_show_what_has_expired(
     assert "kubeadm" not in json.dumps(report.document["certificates"])
 
 
+@only_long
 def test_in_a_managed_cluster_the_first_remedy_renews_or_rescues(tmp_path):
     cluster = Cluster.at(tmp_path)
 

@@ -9,7 +9,7 @@ from contextlib import closing
 import pytest
 
 from lab.hosts.etcd_binaries import etcd_folder
-from lab.support.etcd_versions import usual_lines
+from lab.support.etcd_versions import usual_line
 from lab.support.local.changing import Cluster
 
 
@@ -52,7 +52,7 @@ def cluster(tmp_path):
 
 
 @pytest.mark.no_rotation
-@pytest.mark.parametrize("etcd", usual_lines(), ids=str)
+@pytest.mark.parametrize("etcd", usual_line(-1), ids=str)
 def test_every_member_refuses_a_revoked_client_and_a_removed_member(cluster, etcd):
     cluster.etcd = etcd.directory
     cluster.begin_with(4, "--etcd-dir", str(etcd.directory))

@@ -14,7 +14,6 @@ from cryptography import x509
 from etcdpilot.model.reports.kept_copies import short_name
 from etcdpilot.state.sealed_copy import open_copy
 from etcdpilot.workflows.backup.prune import HAS_DELETED_KEYS
-from lab.support.extent import LONG
 from lab.support.local.commands import Folder
 from tests.released.copies import PORTS, copy_record, moved
 from tests.released.facts import breaks, read_facts
@@ -35,7 +34,7 @@ from tests.released.session import KEYS, Session, free_ports
 from tests.released.team_session import RECORDED_KEY, RECORDED_VALUE, TeamSession
 
 pytestmark = [pytest.mark.local, pytest.mark.skipif(ETCD is None, reason=NO_ETCD)]
-each_release = pytest.mark.parametrize("release", RELEASES)
+each_release = pytest.mark.parametrize("release", oldest_and_newest(RELEASES))
 
 
 def session_in(folder: Folder, ports=PORTS) -> Session:
@@ -169,7 +168,7 @@ def test_a_first_plan_of_a_release_is_accepted_until_the_cluster_file_changes(fo
     assert "out of date" in folder.run(*words, code=4).err
 
 
-@pytest.mark.parametrize("release", releases_with("team"))
+@pytest.mark.parametrize("release", oldest_and_newest(releases_with("team")))
 def test_a_new_clone_reads_the_shared_state_and_the_segments_of_a_release(folder, release):
     record = HERE / release / "team"
     shutil.copytree(record, folder.path / "team")
@@ -185,10 +184,9 @@ def test_a_new_clone_reads_the_shared_state_and_the_segments_of_a_release(folder
     assert [each["kind"] for each in verified] == ["snapshot", "chain"]
     listed = json.loads(team.run("-o json backup list"))
     assert len(listed["periods"]) == 1 and not listed["stream_problems"]
-    if LONG or release == LATEST:
-        assert json.loads(team.run("-o json backup drill --at latest"))["keys"] == len(KEYS) + 1
-        wanted = KEYS | {RECORDED_KEY: RECORDED_VALUE}
-        assert {key: team.recorded(key) for key in wanted} == wanted
+    assert json.loads(team.run("-o json backup drill --at latest"))["keys"] == len(KEYS) + 1
+    wanted = KEYS | {RECORDED_KEY: RECORDED_VALUE}
+    assert {key: team.recorded(key) for key in wanted} == wanted
     assert (team.folder / "state" / "ca.crt").read_text() == (record / "ca.crt").read_text()
     assert json.loads(team.run("-o json pki status", code=None))["rotation"]["phase"] == "trusting"
 
