@@ -11,7 +11,7 @@ from pathlib import Path
 
 from etcdpilot.features.dashboard import history
 from etcdpilot.features.dashboard.changes import Happening
-from etcdpilot.features.dashboard.readings import MeasuredValues
+from etcdpilot.features.dashboard.history import MeasuredValues
 
 
 def reading_at(at: float, member: str, chance: random.Random) -> MeasuredValues:

@@ -13,7 +13,7 @@ import pytest
 
 from etcdpilot.console.documents import dump
 from etcdpilot.diagnosing.database.forecast import Forecast
-from etcdpilot.features.dashboard.readings import readings_between
+from etcdpilot.features.dashboard.history import readings_between
 from etcdpilot.features.top.command import activity, document_of
 from etcdpilot.features.top.screen import frame
 from etcdpilot.model.knowledge import Known, Unknown

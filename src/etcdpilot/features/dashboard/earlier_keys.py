@@ -23,7 +23,7 @@ from etcdpilot.backups.replaced_keys import (
 from etcdpilot.backups.verification import snapshot_named
 from etcdpilot.console.recovery.backup_stores import opened_snapshot
 from etcdpilot.etcd.errors import Compacted
-from etcdpilot.features.dashboard.periods import time_of
+from etcdpilot.features.dashboard.charts import time_of
 from etcdpilot.features.dashboard.pieces import local, some_keys
 from etcdpilot.model.advice import Command
 from etcdpilot.model.errors import SpecError

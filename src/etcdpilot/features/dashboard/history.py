@@ -14,20 +14,24 @@ import os
 import sqlite3
 import threading
 import time
+from collections import Counter
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import closing, contextmanager, suppress
 from datetime import timedelta
 from pathlib import Path
-from typing import Any
+from typing import Any, NamedTuple
 
 from etcdpilot.features.dashboard.changes import Happening, RecordedStatus, happened
-from etcdpilot.features.dashboard.readings import MeasuredValues
 from etcdpilot.files.permissions import make_private_directory
 from etcdpilot.libs.durable_files import rename_durably
 from etcdpilot.model.errors import EtcdpilotError
+from etcdpilot.model.etcd.metrics import is_failure
 from etcdpilot.model.json_values import from_json, to_json
+from etcdpilot.model.knowledge import Known
 from etcdpilot.model.units import briefly
 from etcdpilot.state.directory import state_home
+from etcdpilot.workflows.live.rates import member_view, metrics_before
+from etcdpilot.workflows.live.sampler import MemberSample, TopSample
 
 FORMAT = 2  # 1 had no column for failed requests
 DAY = 86400
@@ -39,6 +43,62 @@ MOST_EVENTS, LONGEST_EVENT = 10_000, 300
 MOST_BYTES = 32 * 2**20
 PAUSE_SECONDS = 60  # without a look, after which the pause is an event
 BUSY_SECONDS = 2.0
+
+
+class MeasuredValues(NamedTuple):
+    """One row of the history. Times in seconds, sizes in bytes, rates a second. None: unknown."""
+
+    at: float  # since 1970
+    member: str
+    fsync: float | None = None  # p99
+    backend_commit: float | None = None  # p99
+    read: float | None = None  # one linearizable read
+    requests: float | None = None
+    writes: float | None = None  # revisions
+    cpu: float | None = None  # 1 is one core
+    memory: float | None = None
+    size: float | None = None
+    used: float | None = None
+    revision: float | None = None
+    failed: float | None = None  # requests
+
+
+def readings_between(earlier: TopSample, now: TopSample) -> Iterator[MeasuredValues]:
+    """Of the members that have answered."""
+    for member in now.members:
+        if isinstance(member.status, Known):
+            yield reading_of(member, member.status.value.revision, earlier, now)
+
+
+def reading_of(
+    member: MemberSample, revision: int, earlier: TopSample, now: TopSample
+) -> MeasuredValues:
+    view = member_view(member, earlier, now)
+    reading = MeasuredValues(
+        now.at.timestamp(),
+        member.name,
+        read=view.read,
+        requests=view.requests,
+        cpu=view.processor,
+        memory=view.memory,
+        size=view.size,
+        used=view.used,
+        revision=revision,
+    )
+    if not isinstance(member.metrics, Known):
+        return reading
+    before, metrics = metrics_before(member, earlier), member.metrics.value
+    then, seconds = earlier.member(member.name), (now.at - earlier.at).total_seconds()
+    if before is None or then is None or not isinstance(then.status, Known) or seconds <= 0:
+        return reading
+    refused = Counter(dict(metrics.refused)) - Counter(dict(before.refused))
+    return reading._replace(
+        failed=sum(count for kind, count in refused.items() if is_failure(*kind)) / seconds,
+        fsync=view.log,
+        backend_commit=view.commit,
+        writes=max(0, revision - then.status.value.revision) / seconds,
+    )
+
 
 VALUES = MeasuredValues._fields[2:]
 # The load is averaged. Of everything else the highest value is kept, so that no spike is lost.

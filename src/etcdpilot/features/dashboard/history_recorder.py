@@ -11,8 +11,14 @@ from dataclasses import dataclass, field
 from typing import TYPE_CHECKING
 
 from etcdpilot.features.dashboard.changes import Happening, RecordedStatus, status_to_record
-from etcdpilot.features.dashboard.history import DAY, KEPT_SECONDS, STEP, StoredHistory
-from etcdpilot.features.dashboard.readings import MeasuredValues, readings_between
+from etcdpilot.features.dashboard.history import (
+    DAY,
+    KEPT_SECONDS,
+    STEP,
+    MeasuredValues,
+    StoredHistory,
+    readings_between,
+)
 from etcdpilot.model.knowledge import Known
 from etcdpilot.workflows.live.sampler import MemberSample, TopSample, take_sample, timed_read
 

@@ -1,4 +1,5 @@
-"""Lists the keys below a prefix like a directory, without reading all of them.
+"""Lists the keys below a prefix like a directory, with their sizes and a search by name, without
+reading all of them.
 
 etcd visits every key of a range to count it, even if it returns only the first ones: asking for
 the next key after each folder would visit a million keys again and again. So what is left after a
@@ -10,15 +11,19 @@ from __future__ import annotations
 import asyncio
 import re
 import time
-from collections.abc import AsyncIterator, Iterator
-from typing import TYPE_CHECKING
+import unicodedata
+from collections.abc import AsyncIterator, Awaitable, Iterator, Sequence
+from itertools import batched, groupby
+from typing import TYPE_CHECKING, NamedTuple
 
 from msgspec import Struct
 
 from etcdpilot.etcd.keys import END_OF_KEYS, prefix_end
+from etcdpilot.hosts.concurrency import gather_all
 
 if TYPE_CHECKING:
     from etcdpilot.etcd.api.kv import Kv
+    from etcdpilot.etcd.client import CoreClient
     from etcdpilot.model.etcd.answers import RangeResult
 
 MOST = 200  # rows of one page
@@ -27,6 +32,9 @@ BUDGET_SECONDS = 3.0
 PART = re.compile(rb"/*[^/]*/?", re.DOTALL)
 FIRST, LAST = 0x2D, 0x7A  # bytes that are usual in keys: from `-` to `z`
 CHEAP = 20_000  # keys that etcd may visit again and again
+
+AT_ONCE, IN_ONE = 4, 20  # requests, and values in each
+MOST_KEYS, MOST_BYTES = 2000, 16 * 2**20  # that are read: of a folder, and of all on a page
 
 
 class Entry(Struct, frozen=True):
@@ -175,3 +183,78 @@ def entries_of(prefix: bytes, answer: RangeResult) -> tuple[list[Entry], bytes]:
 def end_of(prefix: bytes) -> bytes:
     """The first key after all that begin with the prefix; empty if there is none."""
     return prefix_end(prefix).removesuffix(END_OF_KEYS)
+
+
+# Sizes of keys and folders, and a search by name. etcd tells no size without the value.
+
+
+class KeyFacts(NamedTuple):
+    """`size`: of the value, or of all values of a folder."""
+
+    size: int
+    revision: int = 0
+    lease: int = 0
+    stored: int = 0  # with names, as `kv ls` and the page of a backup count
+
+
+async def facts_of(
+    client: CoreClient, entries: Sequence[Entry], *, are_neighbours: bool = True
+) -> dict[bytes, KeyFacts]:
+    """By path. `are_neighbours`: no other key lies between the entries.
+
+    A folder that is too large to be read whole is left out: a sample says nothing about it."""
+    gate, found, bytes_left = asyncio.Semaphore(AT_ONCE), {}, MOST_BYTES
+
+    async def of_keys(keys: Sequence[Entry]) -> None:
+        end = keys[-1].path + b"\0"
+        async with gate:
+            answer = await client.kv.range(
+                keys[0].path, range_end=end, limit=IN_ONE, serializable=True, timeout=SECONDS
+            )
+        for kv in answer.kvs:
+            stored = len(kv.key) + len(kv.value)
+            found[kv.key] = KeyFacts(len(kv.value), kv.mod_revision, kv.lease, stored=stored)
+
+    async def of_folder(folder: Entry) -> None:
+        nonlocal bytes_left
+        values, stored, start, end = 0, 0, folder.path, prefix_end(folder.path)
+        async with gate:
+            while bytes_left > 0:
+                answer = await client.kv.range(
+                    start, range_end=end, limit=IN_ONE, serializable=True, timeout=SECONDS
+                )
+                read = sum(len(kv.key) + len(kv.value) for kv in answer.kvs)
+                values += sum(len(kv.value) for kv in answer.kvs)
+                stored, bytes_left = stored + read, bytes_left - read
+                if not answer.more:
+                    found[folder.path] = KeyFacts(values, stored=stored)
+                    return
+                start = answer.kvs[-1].key + b"\0"
+
+    requests: list[Awaitable[None]] = []
+    most = IN_ONE if are_neighbours else 1
+    for are_folders, group in groupby(entries, lambda each: each.is_folder):
+        if not are_folders:
+            requests += map(of_keys, batched(group, most, strict=False))
+    folders = [each for each in entries if 0 < each.keys <= MOST_KEYS]
+    requests += map(of_folder, sorted(folders, key=lambda each: each.keys))
+    await gather_all(*requests)
+    return found
+
+
+async def search(client: CoreClient, prefix: bytes, text: bytes, start: bytes) -> Level:
+    """Keys below the prefix whose name contains the text, in either case. It pauses after a few
+    seconds; `more` says where."""
+    wanted, found, end = folded(text), list[Entry](), time.monotonic() + BUDGET_SECONDS
+    begin, last = max(start, prefix or b"\0"), prefix_end(prefix)
+    async for kv in client.kv.scan(begin, range_end=last, keys_only=True, timeout=SECONDS):
+        if len(found) == MOST or (kv.key > begin and time.monotonic() > end):
+            return Level(tuple(found), kv.key)
+        if wanted in folded(kv.key):
+            found.append(Entry(kv.key))
+    return Level(tuple(found))
+
+
+def folded(name: bytes) -> str:
+    """Return a form that is the same for either case, and for both ways to write an accent."""
+    return unicodedata.normalize("NFC", name.decode(errors="surrogateescape").casefold())

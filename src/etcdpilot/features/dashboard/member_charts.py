@@ -10,19 +10,25 @@ from datetime import UTC, datetime
 from typing import TYPE_CHECKING, Any, NamedTuple
 
 from etcdpilot.diagnosing.thresholds import RECOMMENDED_COMMIT, RECOMMENDED_SYNC
-from etcdpilot.features.dashboard.charts import NEAR, Curve, chart, event_marks
+from etcdpilot.features.dashboard.charts import (
+    NEAR,
+    Curve,
+    ShownPeriod,
+    asked_seconds,
+    chart,
+    event_marks,
+)
 from etcdpilot.features.dashboard.happenings import happenings
 from etcdpilot.features.dashboard.health import quota_of
 from etcdpilot.features.dashboard.html import Html, joined, tag
 from etcdpilot.features.dashboard.layout import Visit, link_to
-from etcdpilot.features.dashboard.periods import ShownPeriod, asked_seconds
 from etcdpilot.features.dashboard.pieces import local, menu_link, notice, zone
 from etcdpilot.model.units import time_text
 
 if TYPE_CHECKING:
     from etcdpilot.features.dashboard.changes import Happening
     from etcdpilot.features.dashboard.clusters import WatchedCluster
-    from etcdpilot.features.dashboard.readings import MeasuredValues
+    from etcdpilot.features.dashboard.history import MeasuredValues
 
 COLOURS = 7  # of members, in style.css; the next one is that of IN_USE
 IN_USE = "database in use"

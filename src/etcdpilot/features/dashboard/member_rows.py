@@ -10,6 +10,7 @@ from etcdpilot.diagnosing.thresholds import LAGGING, SLOW_SYNC
 from etcdpilot.features.dashboard.actions import DashboardAction
 from etcdpilot.features.dashboard.charts import bar, shown_value
 from etcdpilot.features.dashboard.health import fullness, quota_of
+from etcdpilot.features.dashboard.history import MeasuredValues
 from etcdpilot.features.dashboard.html import Content, Html, joined, tag
 from etcdpilot.features.dashboard.layout import member_address, plan_address
 from etcdpilot.features.dashboard.member_charts import colour_of, swatch
@@ -24,7 +25,6 @@ from etcdpilot.features.dashboard.pieces import (
     table,
     whole,
 )
-from etcdpilot.features.dashboard.readings import MeasuredValues
 from etcdpilot.model.units import size, time_text
 
 if TYPE_CHECKING:

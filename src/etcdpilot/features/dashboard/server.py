@@ -57,8 +57,7 @@ from etcdpilot.features.dashboard.pages.plans import proposal_page, run_page
 from etcdpilot.features.dashboard.pages.repair import decline_question, repair_page, start_or_answer
 from etcdpilot.features.dashboard.pages.space import space_page
 from etcdpilot.features.dashboard.pages.timeline import history_document, plans_page, timeline_page
-from etcdpilot.features.dashboard.pages.undo import carry_out, undo_page
-from etcdpilot.features.dashboard.pages.undo_events import undo_events_page
+from etcdpilot.features.dashboard.pages.undo import carry_out, undo_events_page, undo_page
 from etcdpilot.features.dashboard.pieces import error_view
 from etcdpilot.features.dashboard.proposals import PlanForAction, Planner
 from etcdpilot.libs.private_ports import user_of

@@ -31,10 +31,10 @@ from etcdpilot.features.dashboard.actions import (
 from etcdpilot.features.dashboard.changes import status_to_record
 from etcdpilot.features.dashboard.clusters import WatchedCluster
 from etcdpilot.features.dashboard.health import verdict
+from etcdpilot.features.dashboard.history import MeasuredValues
 from etcdpilot.features.dashboard.html import tag
 from etcdpilot.features.dashboard.pages.key import KeyView, key_document, key_view, versions_view
 from etcdpilot.features.dashboard.proposals import PlanForAction, digest
-from etcdpilot.features.dashboard.readings import MeasuredValues
 from etcdpilot.features.dashboard.server import FILES, PAGES
 from etcdpilot.libs.key_value import KeyValue
 from etcdpilot.libs.private_ports import user_of

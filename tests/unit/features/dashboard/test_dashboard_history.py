@@ -25,12 +25,22 @@ from etcdpilot.features.dashboard.changes import (
     happened,
     status_to_record,
 )
-from etcdpilot.features.dashboard.charts import dots_of, path_of, time_ticks, value_ticks
-from etcdpilot.features.dashboard.history import DAY, MOST_BYTES, MOST_EVENTS, StoredHistory
+from etcdpilot.features.dashboard.charts import (
+    dots_of,
+    path_of,
+    period_between,
+    time_ticks,
+    value_ticks,
+)
+from etcdpilot.features.dashboard.history import (
+    DAY,
+    MOST_BYTES,
+    MOST_EVENTS,
+    MeasuredValues,
+    StoredHistory,
+)
 from etcdpilot.features.dashboard.history_recorder import HistoryWriter
 from etcdpilot.features.dashboard.pages.backup import grouped
-from etcdpilot.features.dashboard.periods import period_between
-from etcdpilot.features.dashboard.readings import MeasuredValues
 from etcdpilot.model.reports.evidence import Histogram
 from etcdpilot.model.state.membership import Quorum
 from etcdpilot.workflows.live.rates import p99

@@ -12,8 +12,7 @@ from hypothesis import strategies as st
 
 from etcdpilot.etcd.keys import as_bytes
 from etcdpilot.features.dashboard import key_tree
-from etcdpilot.features.dashboard.key_sizes import MOST_KEYS, facts_of
-from etcdpilot.features.dashboard.key_tree import Entry, Level, list_level
+from etcdpilot.features.dashboard.key_tree import MOST_KEYS, Entry, Level, facts_of, list_level
 from etcdpilot.libs.key_value import KeyValue
 from etcdpilot.model.etcd.answers import Header, RangeResult
 

@@ -9,8 +9,9 @@ from html import unescape
 import pytest
 
 from etcdpilot.diagnosing.summary.questions import backups_answer
-from etcdpilot.features.dashboard import answers, causes
+from etcdpilot.features.dashboard import causes
 from etcdpilot.features.dashboard.health import quota_days
+from etcdpilot.features.dashboard.pages import overview
 from etcdpilot.model.errors import HostFailed
 from etcdpilot.model.findings import Finding, HealthQuestion
 from etcdpilot.model.losses import DataTrouble, LossCause
@@ -90,7 +91,7 @@ def test_a_member_that_only_needs_a_start_does_not_hide_another_ones_lost_data(
 @pytest.fixture
 def answered(cluster, monkeypatch):
     health = HealthAnswers(dict(zip(HealthQuestion, ANSWERS, strict=True)), has_errors=False)
-    monkeypatch.setattr(answers, "health_answers", lambda *_: health)
+    monkeypatch.setattr(overview, "health_answers", lambda *_: health)
     diagnose(cluster)
     return cluster
 
@@ -157,5 +158,5 @@ def test_the_answer_about_backups_gives_the_age_of_now_and_not_of_the_last_check
     newest = LastBackup("prod/b", "file:///backups/prod/b", 3, taken, taken, "1")
     backups = Backups(newest, timedelta(minutes=6), None, newest_hash=HashCheck(HashResult.MATCHES))
     evidence = cluster_evidence(**desired(backups=backups))
-    answer = backups_answer(answers.with_present_age(evidence), ())
+    answer = backups_answer(overview.with_present_age(evidence), ())
     assert "is 8 minutes old" in answer.reason

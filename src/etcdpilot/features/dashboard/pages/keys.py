@@ -7,8 +7,14 @@ from typing import TYPE_CHECKING, Any
 
 from etcdpilot.console.text import printable
 from etcdpilot.features.dashboard.html import Content, Html, joined, tag
-from etcdpilot.features.dashboard.key_sizes import KeyFacts, facts_of, search
-from etcdpilot.features.dashboard.key_tree import Entry, Level, list_level
+from etcdpilot.features.dashboard.key_tree import (
+    Entry,
+    KeyFacts,
+    Level,
+    facts_of,
+    list_level,
+    search,
+)
 from etcdpilot.features.dashboard.layout import Page, Visit, address, link_to
 from etcdpilot.features.dashboard.pieces import (
     actions,

@@ -6,7 +6,7 @@ import re
 from datetime import UTC, datetime
 from typing import TYPE_CHECKING
 
-from etcdpilot.features.dashboard.charts import shown_value
+from etcdpilot.features.dashboard.charts import HOUR, asked_period, shown_value
 from etcdpilot.features.dashboard.findings import evidence_view, finding_cards
 from etcdpilot.features.dashboard.happenings import happening_document, last_events_view
 from etcdpilot.features.dashboard.health import findings_of
@@ -27,7 +27,6 @@ from etcdpilot.features.dashboard.member_rows import (
     role,
     staleness,
 )
-from etcdpilot.features.dashboard.periods import HOUR, asked_period
 from etcdpilot.features.dashboard.pieces import (
     NOTHING,
     actions,

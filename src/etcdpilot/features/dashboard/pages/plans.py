@@ -21,7 +21,6 @@ from etcdpilot.features.dashboard.layout import (
     link_to,
     plan_address,
 )
-from etcdpilot.features.dashboard.losses import copies_view, way_back_view
 from etcdpilot.features.dashboard.pieces import (
     NOTHING,
     actions,
@@ -40,6 +39,7 @@ from etcdpilot.features.dashboard.pieces import (
     when,
 )
 from etcdpilot.features.dashboard.proposals import PlanForAction, Planner
+from etcdpilot.features.dashboard.repair_views import copies_view, way_back_view
 from etcdpilot.features.dashboard.ways_back import ways_back_from
 from etcdpilot.model.advice import Command, rendered
 from etcdpilot.model.errors import EtcdpilotError

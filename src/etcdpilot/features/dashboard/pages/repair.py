@@ -10,7 +10,6 @@ from etcdpilot.features.dashboard.actions import CANCEL_RESTORE, suggested_actio
 from etcdpilot.features.dashboard.causes import data_causes_view
 from etcdpilot.features.dashboard.html import Content, Html, joined, tag
 from etcdpilot.features.dashboard.layout import Page, Visit, address, plan_address
-from etcdpilot.features.dashboard.losses import copies_view
 from etcdpilot.features.dashboard.pages.plans import ShownStep, plan_view
 from etcdpilot.features.dashboard.pieces import (
     actions,
@@ -24,6 +23,7 @@ from etcdpilot.features.dashboard.pieces import (
 )
 from etcdpilot.features.dashboard.repair_log import Message, RepairLog
 from etcdpilot.features.dashboard.repair_views import (
+    copies_view,
     fault_view,
     message_view,
     result_view,

@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING, Any, NamedTuple
 
 from etcdpilot.console.results.space import PREFIX_COLUMNS, percent, prefix_document, prefix_rows
 from etcdpilot.features.dashboard.actions import DashboardAction
-from etcdpilot.features.dashboard.charts import bar
+from etcdpilot.features.dashboard.charts import asked_period, bar
 from etcdpilot.features.dashboard.health import fullness, quota_forecast, quota_of
 from etcdpilot.features.dashboard.history import DAY
 from etcdpilot.features.dashboard.html import Content, Html, joined, tag
@@ -18,7 +18,6 @@ from etcdpilot.features.dashboard.member_charts import (
     spans_view,
 )
 from etcdpilot.features.dashboard.member_rows import member_link, staleness
-from etcdpilot.features.dashboard.periods import asked_period
 from etcdpilot.features.dashboard.pieces import (
     NOTHING,
     button,

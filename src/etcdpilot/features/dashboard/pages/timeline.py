@@ -4,6 +4,7 @@ from collections.abc import Sequence
 
 from etcdpilot.features.dashboard.actions import DashboardAction
 from etcdpilot.features.dashboard.changes import Happening
+from etcdpilot.features.dashboard.charts import asked_period
 from etcdpilot.features.dashboard.happenings import (
     happening_document,
     happening_text,
@@ -21,7 +22,6 @@ from etcdpilot.features.dashboard.member_charts import (
     spans_view,
 )
 from etcdpilot.features.dashboard.pages.plans import run_document
-from etcdpilot.features.dashboard.periods import asked_period
 from etcdpilot.features.dashboard.pieces import (
     actions,
     button,
