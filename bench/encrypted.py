@@ -19,7 +19,7 @@ from bench.harness import ETCDPILOT, Cost, Report, command_line, cost, in_turns,
 from bench.snapshots import MEMORY, TLS_FILES
 from etcdpilot.etcd.client import CoreClient
 from etcdpilot.etcd.transport.channels import Tls
-from etcdpilot.libs.envelope.keys import new_identity, public_key_of
+from etcdpilot.libs.envelope.age_keys import new_identity, public_key_of
 from lab.support.local.raw_etcd import Binaries, RawCluster, found_binaries
 from lab.support.local.snapshot_lab import fill_in_bulk
 

@@ -25,7 +25,7 @@ from bench.budgets import LOST_MEMBER, MEMORY
 from bench.harness import Report, command_line, in_turns, release, run, timed, wait_for
 from bench.local_cluster import etcdpilot_command
 from bench.outage_timeline import follow_successful
-from etcdpilot.clusterfile.local_cluster import is_free
+from etcdpilot.clusterfile.local_cluster_file import is_free
 from etcdpilot.model.addresses import MemberUrl
 from etcdpilot.testing.local_cluster import LocalCluster
 

@@ -14,7 +14,7 @@ from functools import partial
 from bench.budgets import Budget
 from bench.harness import ETCDPILOT, Report, command_line, in_turns, run, scratch, seconds
 from bench.local_cluster import add_etcd_option, running_cluster
-from etcdpilot.libs.envelope.keys import new_identity, public_key_of
+from etcdpilot.libs.envelope.age_keys import new_identity, public_key_of
 from lab.support.local.commands import Folder
 from lab.support.local.s3_server import KEY, SECRET, s3_server
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from etcdpilot.clusterfile.yamltree import MAX_NODES
 from etcdpilot.libs.gotemplate import Limits
-from etcdpilot.libs.gotemplate.executor import MAX_DEPTH
+from etcdpilot.libs.gotemplate.template_executor import MAX_DEPTH
 from etcdpilot.libs.yaml_text import MOST_VALUES
 
 INNER_LIMITS = (

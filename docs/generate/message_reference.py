@@ -6,7 +6,7 @@ import re
 
 from docs.generate.markdown import anchor, code, escape, table
 from etcdpilot.catalog.lookup import CatalogEntry, MessageKind, entries
-from etcdpilot.diagnosing.failed_starts.starts import CODE_OF
+from etcdpilot.diagnosing.failed_starts.start_findings import CODE_OF
 from etcdpilot.model.codes.codes import EXPLANATIONS, FINDINGS, PROMISES, Explanation
 from etcdpilot.model.codes.diagnosis_codes import DIAGNOSES
 from etcdpilot.model.codes.lint_codes import LINT_FINDINGS

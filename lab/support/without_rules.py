@@ -11,10 +11,15 @@ from etcdpilot.__main__ import run
 from etcdpilot.catalog import lookup
 from etcdpilot.diagnosing import rules
 from etcdpilot.diagnosing.faults import start_faults
-from etcdpilot.diagnosing.members import identity, membership
+from etcdpilot.diagnosing.members import identity, membership_rules
 from etcdpilot.model.reports.evidence import ClusterEvidence
 
-SYMPTOMS = (*identity.RULES, membership.down, membership.without_majority, membership.never_started)
+SYMPTOMS = (
+    *identity.RULES,
+    membership_rules.down,
+    membership_rules.without_majority,
+    membership_rules.never_started,
+)
 
 
 def only_symptoms(evidence: ClusterEvidence) -> list:

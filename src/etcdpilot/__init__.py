@@ -32,7 +32,7 @@ _PLACES = {
     "Txn": "etcd.api.txn",
     "SortBy": "etcd.api.txn",
     "Held": "etcd.recipes.claims",
-    "Mirror": "etcd.recipes.copies",
+    "Mirror": "etcd.recipes.mirrors",
     "KeyValue": "libs.key_value",
     "EventType": "model.etcd.answers",
     "WatchEvent": "model.etcd.answers",
@@ -86,7 +86,7 @@ if TYPE_CHECKING:
     from etcdpilot.etcd.errors import Unavailable as Unavailable
     from etcdpilot.etcd.errors import UnknownOutcome as UnknownOutcome
     from etcdpilot.etcd.recipes.claims import Held as Held
-    from etcdpilot.etcd.recipes.copies import Mirror as Mirror
+    from etcdpilot.etcd.recipes.mirrors import Mirror as Mirror
     from etcdpilot.etcd.sync_client import SyncClient as SyncClient
     from etcdpilot.etcd.sync_client import SyncMirror as SyncMirror
     from etcdpilot.etcd.sync_client import SyncWatcher as SyncWatcher

@@ -19,13 +19,13 @@ import pytest
 
 import etcdpilot
 from etcdpilot.clusterfile.load import load
-from etcdpilot.hosts import lock
+from etcdpilot.hosts import lock_on_host
 from etcdpilot.hosts.data_directory import member_data, own_data
 from etcdpilot.hosts.scripts.old_systems import portable
 from etcdpilot.hosts.scripts.shell_words import PREAMBLE
 from etcdpilot.model.spec.consumers import Program
 from etcdpilot.model.spec.containers import OWN_ENGINE
-from etcdpilot.observing.installed import containers
+from etcdpilot.observing.installed import container_members
 from etcdpilot.rendering import consumer_commands, patroni_commands
 from etcdpilot.rendering.guard import GUARD, guard_text
 from etcdpilot.rendering.local_script import local_script
@@ -51,8 +51,8 @@ TEMPLATES = (consumer_commands.__name__, patroni_commands.__name__)
 # By module, the beginnings of strings that only look like a script.
 NOT_SCRIPTS = {
     "cli.env": ("export PATH=", " ETCDCTL_PASSWORD="),  # for the user's shell
-    "console.changing.plans": ("eval ",),  # likewise
-    "features.monitor.rules": ("",),  # templates of Prometheus
+    "console.changing.plan_output": ("eval ",),  # likewise
+    "features.monitor.alert_rules": ("",),  # templates of Prometheus
     "features.operator.manifests": ("--metrics-address=",),  # the kubelet expands it
     "hosts.scripts.shell_words": ("'\"$n",),  # a quoted newline
     "lint.unit_rules": ("Remove redirections",),
@@ -104,7 +104,7 @@ def prelude(source, text):
         return own_data.OWN_PLACES
     if source.module == member_data.__name__ or text in (PUBLISH, *vars(member_data).values()):
         return member_data.PLACES
-    return OWN_ENGINE if source.module == containers.__name__ else ""
+    return OWN_ENGINE if source.module == container_members.__name__ else ""
 
 
 def assembled(sources):
@@ -118,7 +118,7 @@ def assembled(sources):
     scripts = {}
     for body, place in bodies.items():
         # SSH adds the most. Pods and this machine get the same body with less before it.
-        over_ssh = f"#!/bin/sh\n{PREAMBLE}{lock.CHECK}{portable(body)}"
+        over_ssh = f"#!/bin/sh\n{PREAMBLE}{lock_on_host.CHECK}{portable(body)}"
         scripts[body if body.startswith("#!") else over_ssh] = place
         for shell, inner in INNER_SCRIPT.findall(body):
             scripts[f"#!/bin/{shell}\n{inner}"] = place
@@ -209,8 +209,10 @@ def use(name):
     anything(NO_CHECK + 'rm $1')
     run("from an argument", f'rm -- "$folder"/{name}')
 """
-    new = [Source(lock.__name__, ast.parse(code))]
-    scripts = {text: place for text, place in assembled(new).items() if lock.__name__ in place}
+    new = [Source(lock_on_host.__name__, ast.parse(code))]
+    scripts = {
+        text: place for text, place in assembled(new).items() if lock_on_host.__name__ in place
+    }
     codes = re.findall(r"SC\d+", "".join(findings(scripts, tmp_path)))
     assert {"SC2164", "SC3028", "SC2086"} <= set(codes)
     assert {each.split(":")[1] for each in unchecked(new, scripts)} == {"2", "8"}

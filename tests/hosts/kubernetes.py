@@ -14,7 +14,7 @@ from typing import Any
 
 from cryptography.hazmat.primitives.asymmetric import rsa
 
-from etcdpilot.pki.keys import key_pem
+from etcdpilot.pki.private_keys import key_pem
 from etcdpilot.rendering.consumer_commands import CHECK_API_SERVER
 from lab.hosts import Lab
 from lab.hosts.etcd_binaries import kubernetes_folder

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 
-from etcdpilot.hosts.connection.login import SshLogin
+from etcdpilot.hosts.connection.ssh_login import SshLogin
 from etcdpilot.hosts.interface import HostQuery
 from etcdpilot.hosts.ssh import SshHost
 from etcdpilot.model.spec.files import FileToWrite

@@ -10,7 +10,7 @@ from pathlib import Path
 from typing import Any
 from urllib.request import Request, urlopen
 
-from etcdpilot.libs.envelope.keys import new_identity, public_key_of
+from etcdpilot.libs.envelope.age_keys import new_identity, public_key_of
 from lab.hosts import Lab
 from lab.hosts.installations.own_cluster import Site
 from lab.hosts.site import CRASH_INJECTION

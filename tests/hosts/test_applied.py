@@ -16,7 +16,7 @@ import pytest
 from etcdpilot.drivers.log_readers import HostLog
 from etcdpilot.libs.identifiers import as_hex, cluster_id, member_id
 from etcdpilot.model.state.installed import LogSource
-from etcdpilot.workflows.doctor.logs import follow
+from etcdpilot.workflows.doctor.member_logs import follow
 from lab.hosts import Lab
 from lab.hosts.host import Host
 from lab.hosts.installations.own_cluster import Site, fingerprint, pid

@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from etcdpilot.libs.envelope.keys import new_identity, public_key_of
+from etcdpilot.libs.envelope.age_keys import new_identity, public_key_of
 from lab.hosts import Lab
 from lab.hosts.installations.own_cluster import Site, pid
 from lab.support.etcd_versions import all_versions, every_line

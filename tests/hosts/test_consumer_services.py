@@ -12,8 +12,8 @@ import pytest
 from etcdpilot.model.spec.consumers import ConsumerSpec, Program
 from etcdpilot.model.spec.logins import HostKeys, Ssh
 from etcdpilot.rendering.consumer_commands import check_command
+from etcdpilot.rendering.consumer_connections import ConsumerAccess
 from etcdpilot.rendering.consumer_settings import with_settings
-from etcdpilot.rendering.consumers import ConsumerAccess
 from lab.hosts import Lab
 from lab.hosts.host import Host
 from lab.hosts.installations.own_cluster import Site

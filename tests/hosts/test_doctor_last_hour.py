@@ -5,7 +5,7 @@ import time
 
 import pytest
 
-from etcdpilot.hosts.scripts.inventory import OWN_KILL
+from etcdpilot.hosts.scripts.etcd_search import OWN_KILL
 from lab.hosts.installations.foreign_layouts import KUBERNETES
 from lab.hosts.installations.own_cluster import Site
 from lab.support.extent import only_long

@@ -12,7 +12,7 @@ from pathlib import Path
 import pytest
 
 from etcdpilot.hosts.interface import Binaries
-from etcdpilot.hosts.scripts import write
+from etcdpilot.hosts.scripts import write_files
 from etcdpilot.model.errors import HostFailed
 from etcdpilot.model.spec.files import FileToWrite
 from etcdpilot.model.state.observation import DataObservation
@@ -357,13 +357,13 @@ async def test_no_secret_is_among_the_arguments_of_any_process(at_controller: La
     h1 = at_controller.host("h1")
     key = FileToWrite("/etc/etcd/k", 0o600, "root", b"SECRETSECRET" * 10)
     h1.run("mkdir -p /etc/etcd; mkfifo /run/gate")
-    slow = write.WRITE.replace(
+    slow = write_files.WRITE.replace(
         '(take_place "$@")', 'echo >/run/waits; read -r _ </run/gate; (take_place "$@")'
     )
     async with over_ssh(at_controller) as host:
-        stream = write.stream([key])
+        stream = write_files.stream([key])
         task = asyncio.ensure_future(
-            host.shell.run("writing", slow, *write.arguments([key], ""), stdin=stream)
+            host.shell.run("writing", slow, *write_files.arguments([key], ""), stdin=stream)
         )
         await async_until(lambda: h1.run("test -e /run/waits", check=False).returncode == 0)
         seen = h1.output_of("cat /proc/*/cmdline /proc/*/environ 2>/dev/null | tr '\\0' ' '")

@@ -10,7 +10,7 @@ from pathlib import Path
 
 import pytest
 
-from etcdpilot.hosts.connection.login import CONNECTION_OPTIONS
+from etcdpilot.hosts.connection.ssh_login import CONNECTION_OPTIONS
 from etcdpilot.model.errors import HostFailed
 from etcdpilot.model.spec.cluster import HostKeys
 from etcdpilot.model.spec.files import FileToWrite
@@ -242,7 +242,7 @@ async def test_a_host_that_stops_answering_ends_the_command_with_an_error(
 ) -> None:
     quick = {"keepalive_interval": 0.2, "keepalive_count_max": 2}
     monkeypatch.setattr(
-        "etcdpilot.hosts.connection.login.CONNECTION_OPTIONS", {**CONNECTION_OPTIONS, **quick}
+        "etcdpilot.hosts.connection.ssh_login.CONNECTION_OPTIONS", {**CONNECTION_OPTIONS, **quick}
     )
     async with over_ssh(at_controller) as host:
         await host.look(question())

@@ -11,7 +11,7 @@ from datetime import UTC, datetime
 
 import pytest
 
-from etcdpilot.hosts.connection.login import SshLogin
+from etcdpilot.hosts.connection.ssh_login import SshLogin
 from etcdpilot.hosts.interface import Binaries, HostQuery
 from etcdpilot.hosts.ssh import SshHost
 from etcdpilot.libs.identifiers import as_hex, cluster_id, member_id

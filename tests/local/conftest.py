@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from etcdpilot.clusterfile import local_cluster
+from etcdpilot.clusterfile import local_cluster_file
 from lab.support.local.commands import Folder
 from lab.support.local.ports import first_port_in_process
 
@@ -16,7 +16,7 @@ from lab.support.local.ports import first_port_in_process
 @pytest.fixture(scope="module", autouse=True)
 def ports_of_this_process() -> Iterator[None]:
     with pytest.MonkeyPatch.context() as patch:
-        patch.setattr(local_cluster, "FIRST_PORT", first_port_in_process())
+        patch.setattr(local_cluster_file, "FIRST_PORT", first_port_in_process())
         yield
 
 

@@ -2,7 +2,7 @@
 
 from etcdpilot.clusterfile.edit import with_edit
 from etcdpilot.clusterfile.load import load
-from etcdpilot.model.reports.room import quota_edits
+from etcdpilot.model.reports.database_room import quota_edits
 from lab.generators.simulate.actions import fault
 from lab.generators.simulate.editing import edit_as_advised
 from lab.generators.simulate.sequence import followable

@@ -12,8 +12,8 @@ from etcdpilot.model.advice import rendered
 from etcdpilot.model.reports import survivors
 from etcdpilot.model.selection import Selection
 from etcdpilot.planning.checks import general_checks
-from etcdpilot.planning.commands import revoke
-from etcdpilot.state import consumer_restarts
+from etcdpilot.planning.commands import revoke_plan
+from etcdpilot.state import consumer_records
 from etcdpilot.workflows.change import answers
 from lab.generators.simulate.drawing import Action, Sequence
 from lab.generators.simulate.replacements import replace_everywhere
@@ -41,7 +41,7 @@ def with_an_unknown_option(advice, selection, **more):
     return re.sub(r"(member\sreplace)", r"\1 --now", rendered(advice, selection, **more))
 
 
-def select_only_the_newest(*arguments, real=revoke.select, **more):
+def select_only_the_newest(*arguments, real=revoke_plan.select, **more):
     selection = real(*arguments, **more)
     return replace(selection, revoked=selection.revoked[-1:])
 
@@ -64,7 +64,7 @@ DEFECTS = {
         Variant(members=5),
     ),
     "only the newest certificate is revoked": Defect(
-        [(revoke.select, select_only_the_newest)],
+        [(revoke_plan.select, select_only_the_newest)],
         [Action("pki revoke", 15)],
         "`pki revoke` has succeeded, but a member accepts",
     ),
@@ -80,7 +80,7 @@ DEFECTS = {
         "The data of a running member was moved",
     ),
     "a pause is not recorded": Defect(
-        [(consumer_restarts.note_paused, lambda *_: None), (failover.note_on, nothing)],
+        [(consumer_records.note_paused, lambda *_: None), (failover.note_on, nothing)],
         [Action("restart")],
         "still paused",
         Variant(consumers=True),

@@ -2,7 +2,7 @@
 
 import pytest
 
-from etcdpilot.model.state.drift import WRITTEN_ANNOTATION
+from etcdpilot.model.state.edited_objects import WRITTEN_ANNOTATION
 from lab.generators.simulate import drift
 from lab.generators.simulate.actions import fault
 from lab.generators.simulate.terminal import KILLED

@@ -6,7 +6,7 @@ from unittest.mock import AsyncMock
 
 import pytest
 
-from etcdpilot.backups.directory import DirectoryStore
+from etcdpilot.backups.directory_store import DirectoryStore
 from etcdpilot.backups.interface import StoreFailed
 from etcdpilot.model.spec.backups import INITIAL_KEEP
 from lab.generators.simulate import sharing

@@ -6,7 +6,7 @@ from contextlib import suppress
 
 from etcdpilot.model.errors import ClusterFailed
 from etcdpilot.model.reports.maintenance import Task
-from etcdpilot.workflows.upkeep import maintenance
+from etcdpilot.workflows.upkeep import maintenance_run
 from lab.generators.simulate.actions import edit, fault
 from tests.simulation.story_steps import must, wait
 
@@ -56,7 +56,7 @@ def test_a_task_that_kills_the_run_comes_last_in_the_next_one(begin, monkeypatch
 
     user = begin(tls="off")
     fault(user, "stop", 1)
-    monkeypatch.setitem(maintenance.WORK, Task.BACKUP, interrupted)
+    monkeypatch.setitem(maintenance_run.WORK, Task.BACKUP, interrupted)
     for _ in range(2):
         with suppress(asyncio.CancelledError):
             user.type(f"{DOCTOR} --only backup")
@@ -69,7 +69,7 @@ def test_doctor_shows_a_failed_drill_until_one_has_passed(begin, monkeypatch):
 
     user = begin(tls="off")
     must(user, "backup save")
-    monkeypatch.setitem(maintenance.WORK, Task.TEST_RESTORE, failing)
+    monkeypatch.setitem(maintenance_run.WORK, Task.TEST_RESTORE, failing)
     must(user, "upkeep run --only test-restore", 1)
     said = must(user, "doctor", 1)
     assert "did not start" in said and "NO: the last test of its backups has failed" in said
@@ -77,9 +77,9 @@ def test_doctor_shows_a_failed_drill_until_one_has_passed(begin, monkeypatch):
     assert not any("TOOL-025" in key for key in open_problems(user))
 
     async def passing(_):
-        return maintenance.done(Task.TEST_RESTORE, "restored")
+        return maintenance_run.done(Task.TEST_RESTORE, "restored")
 
-    monkeypatch.setitem(maintenance.WORK, Task.TEST_RESTORE, passing)
+    monkeypatch.setitem(maintenance_run.WORK, Task.TEST_RESTORE, passing)
     must(user, "upkeep run --only test-restore")
     assert "TOOL-025" not in must(user, "doctor")
 

@@ -5,7 +5,7 @@ from unittest.mock import AsyncMock
 
 import pytest
 
-from etcdpilot.backups.directory import DirectoryStore
+from etcdpilot.backups.directory_store import DirectoryStore
 from etcdpilot.backups.interface import StoreFailed
 from etcdpilot.state.directory import StateFolder
 from etcdpilot.state.records import CLIENT_CA

@@ -2,7 +2,7 @@
 
 import shutil
 
-from etcdpilot.state.generations import KEPT_FILE
+from etcdpilot.state.generation_records import KEPT_FILE
 from lab.generators.simulate import sharing
 from lab.generators.simulate.health import why_unhealthy
 from lab.generators.simulate.variants import HOSTS

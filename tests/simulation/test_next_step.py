@@ -5,7 +5,7 @@ import re
 
 import pytest
 
-from etcdpilot.observing.members import cluster
+from etcdpilot.observing.members import cluster_observation
 from etcdpilot.workflows.repair.own.own_members import OwnMembers
 from lab.generators.simulate.actions import edit, fault, lose_state
 from lab.generators.simulate.disasters import downgrade
@@ -100,7 +100,7 @@ def test_a_healthy_cluster_tries_no_plan(begin, monkeypatch):
 
 def test_the_trials_for_a_cluster_without_quorum_do_not_observe_again(begin, monkeypatch):
     user = broken(begin(), "lose wipe")
-    monkeypatch.delattr(cluster, "ask")
+    monkeypatch.delattr(cluster_observation, "ask")
     assert user.type("doctor").documents.steps[0]["topic"] == "lost-host"
 
 

@@ -3,7 +3,7 @@
 import pytest
 
 from etcdpilot.planning.repair.goal import distrusted
-from etcdpilot.state.generations import HAD_HERE
+from etcdpilot.state.generation_records import HAD_HERE
 from lab.generators.simulate.actions import edit, fault
 from lab.generators.simulate.health import why_unhealthy
 from lab.generators.simulate.terminal import KILLED

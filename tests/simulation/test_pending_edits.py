@@ -5,7 +5,7 @@ import re
 import pytest
 
 from etcdpilot.pki.certificate_parser import read_certificate
-from etcdpilot.state.generations import KEPT_FILE
+from etcdpilot.state.generation_records import KEPT_FILE
 from lab.generators.simulate.actions import fault
 from lab.generators.simulate.disasters import downgrade
 from lab.generators.simulate.fatal_changes import WITHIN_THE_WATCH, set_lifetime

@@ -8,11 +8,11 @@ import json
 import pyrage
 import pytest
 
-from etcdpilot.libs.envelope.keys import recipient_of
-from etcdpilot.libs.envelope.streams import with_passphrase
+from etcdpilot.libs.envelope.age_keys import recipient_of
+from etcdpilot.libs.envelope.sealed_streams import with_passphrase
 from etcdpilot.state.directory import StateFolder
 from etcdpilot.state.export import payload_of
-from etcdpilot.state.migrate import FORMAT
+from etcdpilot.state.format_versions import FORMAT
 from etcdpilot.state.store import ELSEWHERE
 from lab.generators.simulate import sharing
 from lab.generators.simulate.actions import lose_state

@@ -312,8 +312,8 @@ def test_unread_damage_fills_no_place_of_keep(life):
 
 
 def test_large_backups_wait_for_a_batch_unless_the_store_is_full(life, monkeypatch):
-    monkeypatch.setattr("etcdpilot.planning.commands.retention.CHEAP_BYTES", 0)
-    monkeypatch.setattr("etcdpilot.planning.commands.retention.READ_PER_FREED", 0.1)
+    monkeypatch.setattr("etcdpilot.planning.commands.kept_backups.CHEAP_BYTES", 0)
+    monkeypatch.setattr("etcdpilot.planning.commands.kept_backups.READ_PER_FREED", 0.1)
     keep_last(life, 1)
     for _ in range(3):
         save_on_schedule(life)

@@ -12,7 +12,7 @@ from cryptography import x509
 from etcdpilot.model.spec.certificates import AuthoritySpec, CertificateSpec, Purpose
 from etcdpilot.model.spec.pods import PodsSpec
 from etcdpilot.pki.authority import Authority, issue, make_authority
-from etcdpilot.pki.keys import signing_hash
+from etcdpilot.pki.private_keys import signing_hash
 
 SECRETS = {"server": "{name}-server", "peer": "{name}-peer", "operator": "root"}
 ALL = ("root", *(f"etcd-{number}-{role}" for number in range(3) for role in ("server", "peer")))

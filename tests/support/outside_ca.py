@@ -27,7 +27,7 @@ from etcdpilot.pki.authority import (
     sign,
 )
 from etcdpilot.pki.certificate_parser import key_usage, pem, request_facts, x509_name
-from etcdpilot.pki.keys import key_pem, make_key, signing_hash
+from etcdpilot.pki.private_keys import key_pem, make_key, signing_hash
 
 
 def intermediate_below(root: Authority, name: str, now: datetime) -> Authority:

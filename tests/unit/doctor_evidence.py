@@ -13,7 +13,7 @@ from etcdpilot.model.etcd.v2_api import V2Store
 from etcdpilot.model.etcd.versions import Version
 from etcdpilot.model.knowledge import Absent, Known, Unknown
 from etcdpilot.model.plans.plans import Plan
-from etcdpilot.model.reports.client_paths import GatewayAnswer, GatewayState
+from etcdpilot.model.reports.client_path_results import GatewayAnswer, GatewayState
 from etcdpilot.model.reports.evidence import (
     ClusterEvidence,
     DesiredState,

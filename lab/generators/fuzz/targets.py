@@ -21,9 +21,9 @@ from etcdpilot.libs.kubernetes import read_stored, without_secrets
 from etcdpilot.libs.pem_text import PemError
 from etcdpilot.libs.salvage.results import Unsalvageable
 from etcdpilot.libs.systemd_files import ServiceUnit, file_variables
+from etcdpilot.lint.checked_releases import EVERY_LINE
+from etcdpilot.lint.etcd_starts import read
 from etcdpilot.lint.linter import correct_texts, findings_in
-from etcdpilot.lint.releases import EVERY_LINE
-from etcdpilot.lint.starts import read
 from etcdpilot.lint.texts import Document
 from etcdpilot.lint.unparsed_lines import unchecked
 from etcdpilot.model.errors import EtcdpilotError

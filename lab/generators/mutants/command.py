@@ -35,7 +35,7 @@ TARGETS = (
     "workflows/repair/**/*.py",
     "planning/checks/*.py",
     "planning/commands/corrections.py",
-    "planning/commands/retention.py",
+    "planning/commands/kept_backups.py",
     "backups/stream/chain_retention.py",
 )
 NEAREST_TESTS = (

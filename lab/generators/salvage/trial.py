@@ -11,7 +11,7 @@ from copy import replace
 from dataclasses import dataclass
 from pathlib import Path
 
-from etcdpilot.console.recovery.salvage import UNCHECKED, salvaged_file_text
+from etcdpilot.console.recovery.salvage_output import UNCHECKED, salvaged_file_text
 from etcdpilot.libs.salvage.results import Salvage
 from etcdpilot.model.errors import SpecError
 from etcdpilot.workflows.backup.salvage import SalvageOrder, salvage_to_file

@@ -4,7 +4,7 @@ import math
 import shlex
 from contextlib import contextmanager
 
-from etcdpilot.libs.envelope.keys import public_key_of
+from etcdpilot.libs.envelope.age_keys import public_key_of
 from etcdpilot.state.directory import StateFolder
 from lab.generators.simulate import copy_faults, disasters, in_pods, learners, revoking, sharing
 from lab.generators.simulate.commands import FROM_BACKUP, REBUILD

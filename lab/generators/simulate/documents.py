@@ -9,12 +9,12 @@ from copy import replace
 from dataclasses import dataclass, field
 
 from etcdpilot.cli import up
-from etcdpilot.console import advice, documents, errors, text
-from etcdpilot.console.changing import plans
-from etcdpilot.console.findings import diagnosis, status
-from etcdpilot.console.repair import report
+from etcdpilot.console import advice, documents, error_output, text
+from etcdpilot.console.changing import plan_output
+from etcdpilot.console.findings import diagnosis_output, status_output
+from etcdpilot.console.repair import repair_summary
 from etcdpilot.console.repair import terminal as repair_terminal
-from etcdpilot.console.results import backups, external_members, maintenance
+from etcdpilot.console.results import backup_output, external_member_output, maintenance_output
 from etcdpilot.console.selecting.invocation import Invocation
 from etcdpilot.model import advice as advice_model
 from etcdpilot.model.advice import Remedy
@@ -51,7 +51,7 @@ class Documents:
 
 
 def error_document(error, call=None):
-    return errors.document(error, advice.selection(call))
+    return error_output.document(error, advice.selection(call))
 
 
 def finding_document(finding, **_):
@@ -71,7 +71,9 @@ def cluster_document(shown, **_):
 
 
 def task_document(result):
-    troubles = [maintenance.trouble_document(x) for x in result.troubles if x.severity.is_bad]
+    troubles = [
+        maintenance_output.trouble_document(x) for x in result.troubles if x.severity.is_bad
+    ]
     return {"task": result.task.value, "needs_person": troubles}
 
 
@@ -84,7 +86,7 @@ def event_document(_printer, event):
 
 
 def moves_document(repaired, _ending):
-    return {"moves": [report.move_document(each) for each in repaired.moves]}
+    return {"moves": [repair_summary.move_document(each) for each in repaired.moves]}
 
 
 def command_document(command):
@@ -102,20 +104,20 @@ def advice_document(shown, selection, **_):
 
 # The owner and name of a function that shows a value, the field of `Documents`, and the JSON.
 PRINTERS = (
-    (errors, "show", "problems", error_document),
-    (plans, "refusal_lines", "problems", documents.refusal_document),
-    (diagnosis, "finding_text", "problems", finding_document),
+    (error_output, "show", "problems", error_document),
+    (plan_output, "refusal_lines", "problems", documents.refusal_document),
+    (diagnosis_output, "finding_text", "problems", finding_document),
     (repair_terminal, "finding_text", "problems", documents.finding_document),
-    (report, "report_text", "results", moves_document),
-    (diagnosis, "next_step_text", "steps", documents.next_step_document),
-    (status, "findings_text", "problems", worst_finding),
+    (repair_summary, "report_text", "results", moves_document),
+    (diagnosis_output, "next_step_text", "steps", documents.next_step_document),
+    (status_output, "findings_text", "problems", worst_finding),
     (diagnosis_model, "notes_in", "recipes", recipe_document),
-    (plans.ProgressPrinter, "show", "events", event_document),
-    (external_members, "start_text", "events", external_members.start_document),
-    (backups, "saved_text", "results", backups.saved_document),
-    (status, "summary", "results", cluster_document),
+    (plan_output.ProgressPrinter, "show", "events", event_document),
+    (external_member_output, "start_text", "events", external_member_output.start_document),
+    (backup_output, "saved_text", "results", backup_output.saved_document),
+    (status_output, "summary", "results", cluster_document),
     (Invocation, "print_result", "results", result_document),
-    (maintenance, "result_text", "results", task_document),
+    (maintenance_output, "result_text", "results", task_document),
     (up, "as_called", "advice", command_document),
 )
 

@@ -1,6 +1,6 @@
 """Edits the objects of a cluster in pods, as a person with kubectl does."""
 
-from etcdpilot.model.state.drift import WRITTEN_ANNOTATION
+from etcdpilot.model.state.edited_objects import WRITTEN_ANNOTATION
 from lab.generators.simulate.terminal import CLUSTER
 from lab.generators.simulate.world.kubernetes.objects import merged
 

@@ -25,16 +25,16 @@ from cryptography.hazmat.primitives.kdf import scrypt
 
 import etcdpilot
 from etcdpilot.applying import outside_signer
-from etcdpilot.console.repair.heartbeat import Heartbeat
+from etcdpilot.console.repair.activity_line import Heartbeat
 from etcdpilot.etcd import http_session
-from etcdpilot.etcd.api import snapshots
+from etcdpilot.etcd.api import snapshot_stream
 from etcdpilot.etcd.transport import connections, dialer
-from etcdpilot.etcd.v2 import v2_api
+from etcdpilot.etcd.v2 import v2_client
 from etcdpilot.hosts import consumer_host, lost_host_watch, ssh
 from etcdpilot.hosts.data_directory import wal_extent
 from etcdpilot.hosts.foreign import remote_machine
 from etcdpilot.hosts.foreign.this_machine import LocalMachine
-from etcdpilot.hosts.setup import install
+from etcdpilot.hosts.setup import install_etcd
 from etcdpilot.kube import api_factory, port_forward
 from etcdpilot.libs import prompts
 from etcdpilot.libs.salvage import pipeline
@@ -44,7 +44,7 @@ from etcdpilot.model.addresses import MemberUrl
 from etcdpilot.model.etcd.v2_api import V2Store
 from etcdpilot.model.etcd.versions import Version
 from etcdpilot.observing import clock
-from etcdpilot.observing.installed import adoptable_members, consumers, own_machine
+from etcdpilot.observing.installed import adoptable_members, local_consumers, own_machine
 from etcdpilot.observing.probes import handshake, listeners
 from etcdpilot.observing.starts import data_copies, data_files, failed_starts, kept_copies
 from etcdpilot.pki import certificate_parser
@@ -158,8 +158,8 @@ def of_etcdpilot(stage):
         time.monotonic: lambda: stage.world.seconds,
         wal_extent.log_end: log_end,
         local_binaries.version_of: lambda binary: Version.parse(binary.read_text()),
-        install.hash_in_advance: lambda directory: None,
-        v2_api.v2_store_of: lambda connection: asyncio.sleep(0, V2Store.OFF),
+        install_etcd.hash_in_advance: lambda directory: None,
+        v2_client.v2_store_of: lambda connection: asyncio.sleep(0, V2Store.OFF),
         timeouts.first_answer: forbidden,
         **{function: lru_cache(1024)(function) for function in PURE},
         # No program runs on the machine of the user.
@@ -167,8 +167,8 @@ def of_etcdpilot(stage):
             0, SimpleNamespace(holds=True, seconds=0)
         ),
         outside_signer.run_signer: company.run_signer,
-        consumers.files_here: lambda: iter(()),
-        consumers.is_here: lambda host: False,
+        local_consumers.files_here: lambda: iter(()),
+        local_consumers.is_here: lambda host: False,
         own_machine.find_own_etcds: lambda: (),
         own_machine.find_own_members: lambda: (),
     }
@@ -219,7 +219,7 @@ def of_others(stage):
             ),
         ),
         (lease.LeaseClock, "sleep", lambda _, seconds: stage.world.pass_time(seconds)),
-        (snapshots, "threading", threads),
+        (snapshot_stream, "threading", threads),
         (Stored, "value_of", lru_cache(1024)(Stored.value_of)),
         (MemberUrl, "parse", staticmethod(lru_cache(1024)(MemberUrl.parse))),
         (ipaddress, "ip_address", lru_cache(1024)(ipaddress.ip_address)),

@@ -4,7 +4,7 @@ import random
 import shutil
 from contextlib import suppress
 
-from etcdpilot.libs.envelope.keys import new_identity, public_key_of
+from etcdpilot.libs.envelope.age_keys import new_identity, public_key_of
 from etcdpilot.model.store_errors import StateUnavailable
 from etcdpilot.state import restores
 

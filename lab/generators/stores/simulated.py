@@ -9,7 +9,7 @@ from copy import replace
 
 import pytest
 
-from etcdpilot.hosts.lock import STALE_SECONDS
+from etcdpilot.hosts.lock_on_host import STALE_SECONDS
 from etcdpilot.libs.snapshot.continuation import write_extended
 from etcdpilot.libs.snapshot.mvcc import read_revisions
 from etcdpilot.model.reports.handshakes import HandshakeOutcome

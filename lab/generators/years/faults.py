@@ -6,7 +6,7 @@ from contextlib import ExitStack, chdir
 from copy import replace
 
 from etcdpilot.state.directory import StateFolder
-from etcdpilot.state.upkeep import only_run
+from etcdpilot.state.upkeep_notes import only_run
 from lab.generators.simulate.variants import PATRONI_HOST
 from lab.generators.years.messages import DAY, SILENCE
 

@@ -20,7 +20,7 @@ from etcdpilot.files import permissions
 from etcdpilot.model.errors import HostFailed
 from etcdpilot.workflows.context import cluster_file
 from etcdpilot.workflows.timers import jobs, systemd_timer
-from etcdpilot.workflows.upkeep import heartbeat, sender
+from etcdpilot.workflows.upkeep import dead_mans_switch, sender
 from lab.generators.simulate.replacements import all_modules, replace_everywhere
 from lab.generators.simulate.site import open_site
 from lab.generators.simulate.world.host import NotSimulated
@@ -183,7 +183,7 @@ def open_workstation():
             systemd_timer.try_in_unit: station.try_job,
             systemd_timer.try_as_cron: station.try_job,
             sender.run_command: station.page,
-            heartbeat.request_url: station.hear_heartbeat,
+            dead_mans_switch.request_url: station.hear_heartbeat,
             cluster_file.interpret: by_directory(cluster_file.interpret.__wrapped__),
             # Users are not simulated.
             as_root.continue_as_root: lambda *_, **__: None,

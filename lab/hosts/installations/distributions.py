@@ -7,7 +7,7 @@ from pathlib import Path
 
 from etcdpilot.model.spec.certificates import AuthoritySpec, CertificateSpec, Purpose, split_hosts
 from etcdpilot.pki.authority import Authority, issue, make_authority
-from etcdpilot.pki.keys import key_pem
+from etcdpilot.pki.private_keys import key_pem
 from lab.hosts.host import Host
 from lab.hosts.installations.foreign_layouts import write
 from lab.support.etcd_versions import Etcd

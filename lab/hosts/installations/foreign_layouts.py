@@ -17,7 +17,7 @@ from etcdpilot.model.spec.certificates import (
     split_hosts,
 )
 from etcdpilot.pki.authority import Authority, issue, make_authority
-from etcdpilot.pki.keys import key_pem
+from etcdpilot.pki.private_keys import key_pem
 from lab.hosts.host import Host
 from lab.hosts.host_packages import install_packages
 from lab.hosts.installations.container_images import image_name, load_images

@@ -6,7 +6,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import Self
 
-from etcdpilot.hosts.setup.install import manifest, programs
+from etcdpilot.hosts.setup.install_etcd import manifest, programs
 from lab.hosts.host import Host
 from lab.hosts.machine import LIBRARY
 from lab.hosts.site import Site as LabSite

@@ -13,7 +13,7 @@ import tempfile
 from functools import cache
 from pathlib import Path
 
-from etcdpilot.clusterfile.local_cluster import (
+from etcdpilot.clusterfile.local_cluster_file import (
     FIRST_PORT,
     HIGHEST_PORT,
     Reservations,

@@ -10,8 +10,8 @@ from contextlib import closing
 from pathlib import Path
 
 from etcdpilot.features.dashboard import history
-from etcdpilot.features.dashboard.changes import Happening
 from etcdpilot.features.dashboard.history import MeasuredValues
+from etcdpilot.features.dashboard.noticed_changes import Happening
 
 
 def reading_at(at: float, member: str, chance: random.Random) -> MeasuredValues:

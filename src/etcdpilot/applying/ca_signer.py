@@ -96,10 +96,10 @@ def kept_key(key_pem: str, wanted: ClusterSpec) -> str:
     """The key as it is stored: encrypted if the cluster file says so."""
     if not wanted.tls.sealed or is_sealed(key_pem) or key_pem == KEY_IS_OUTSIDE:
         return key_pem
-    from etcdpilot.pki import keys
+    from etcdpilot.pki import private_keys
 
-    key = keys.load_key(key_pem.encode(), source="The CA's key")
-    return keys.key_pem(key, ca_passphrase(new=True)).decode()
+    key = private_keys.load_key(key_pem.encode(), source="The CA's key")
+    return private_keys.key_pem(key, ca_passphrase(new=True)).decode()
 
 
 def chain_of(signer: Signer) -> bytes:
@@ -150,7 +150,7 @@ def unlock(agreed: Plan, wanted: ClusterSpec, state: StateFolder) -> None:
     unless a signer has it. Raises SpecError."""
     if not any(each.step.signs or isinstance(each.step, ProbePeer) for each in agreed.steps):
         return
-    from etcdpilot.pki.keys import load_key
+    from etcdpilot.pki.private_keys import load_key
 
     kept = {name: pair for name in state.authorities() if (pair := state.authority(name))}
     for name, pair in kept.items():

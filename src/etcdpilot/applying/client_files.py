@@ -16,12 +16,16 @@ from etcdpilot.libs.durable_files import sync
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import SpecError
 from etcdpilot.model.state.recorded_state import IssuedClient
-from etcdpilot.observing.certificates.client_files import LARGEST, look_at_client, read_regular
+from etcdpilot.observing.certificates.issued_client_files import (
+    LARGEST,
+    look_at_client,
+    read_regular,
+)
 from etcdpilot.rendering.consumer_trust import certificates_of_others, known_of
-from etcdpilot.state.clients import issued_clients
 from etcdpilot.state.directory import StateFolder
+from etcdpilot.state.issued_certificates import issued_clients
 from etcdpilot.state.records import CLIENT_CA
-from etcdpilot.state.rotation import all_authorities
+from etcdpilot.state.rotation_authorities import all_authorities
 
 
 class NewFile(Struct, frozen=True):

@@ -11,7 +11,7 @@ from etcdpilot.model.errors import HostFailed
 from etcdpilot.model.spec.consumers import ConsumerSpec
 from etcdpilot.model.spec.files import FileToWrite
 from etcdpilot.observing.clock import until
-from etcdpilot.rendering.consumers import ConsumerAccess, settings_in_secret
+from etcdpilot.rendering.consumer_connections import ConsumerAccess, settings_in_secret
 
 ROLLOUT_SECONDS = 600.0  # the default deadline of a Deployment
 

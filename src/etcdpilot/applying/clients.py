@@ -29,15 +29,15 @@ from etcdpilot.model.spec.certificates import CertificateFacts, CertificateSpec,
 from etcdpilot.model.spec.cluster import ClusterSpec
 from etcdpilot.model.state.recorded_state import IssuedClient
 from etcdpilot.model.state.serials import KeyOwner
-from etcdpilot.observing.certificates.client_files import (
+from etcdpilot.observing.certificates.issued_client_files import (
     SeenClient,
     look_at_client,
     look_at_clients,
 )
 from etcdpilot.pki.client_options import ClientOptions
 from etcdpilot.rendering.certificate_files import client_authority
-from etcdpilot.state.clients import issued_to, note_client, reserve_place
 from etcdpilot.state.directory import LockedState, StateFolder
+from etcdpilot.state.issued_certificates import issued_to, note_client, reserve_place
 from etcdpilot.state.records import CLIENT_CA
 
 if TYPE_CHECKING:

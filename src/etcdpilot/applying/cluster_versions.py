@@ -10,7 +10,7 @@ from etcdpilot.model.etcd.versions import PATTERN, Version
 from etcdpilot.model.knowledge import Known
 from etcdpilot.observing.clock import until
 from etcdpilot.observing.members.member_status import ask
-from etcdpilot.observing.probes.metrics import page_in, read_page
+from etcdpilot.observing.probes.http_pages import page_in, read_page
 from etcdpilot.observing.probes.same_subject import MemberSession
 
 if TYPE_CHECKING:

@@ -23,7 +23,7 @@ from etcdpilot.model.spec.consumers import (
 from etcdpilot.model.spec.files import FileToWrite, LeafCertificate, LeafKey
 from etcdpilot.model.state.serials import KeyOwner
 from etcdpilot.model.steps.consumer_steps import PauseFailover, UpdateConsumer, UpdateKubeadm
-from etcdpilot.observing.installed.consumer_files import (
+from etcdpilot.observing.installed.consumer_host_files import (
     look_at_files,
     look_at_secret,
     password_for,
@@ -34,6 +34,7 @@ from etcdpilot.rendering.consumer_commands import (
     reload_command,
     stopped_command,
 )
+from etcdpilot.rendering.consumer_connections import ConsumerAccess
 from etcdpilot.rendering.consumer_files import (
     copy_of,
     is_of_user,
@@ -44,12 +45,11 @@ from etcdpilot.rendering.consumer_files import (
 )
 from etcdpilot.rendering.consumer_settings import from_template, with_settings
 from etcdpilot.rendering.consumer_trust import combined_text
-from etcdpilot.rendering.consumers import ConsumerAccess
 from etcdpilot.rendering.patroni_commands import may_restart_command, restart_command
-from etcdpilot.state.clients import forget_clients
-from etcdpilot.state.consumer_restarts import note_outcome
+from etcdpilot.state.consumer_records import note_outcome
+from etcdpilot.state.issued_certificates import forget_clients
 from etcdpilot.state.records import ISSUED
-from etcdpilot.state.rotation import all_authorities
+from etcdpilot.state.rotation_authorities import all_authorities
 
 PAUSED_SECONDS = 30.0  # Patroni looks for a pause every 10 s
 
@@ -163,7 +163,7 @@ async def until_it_may_restart(
 
 async def update_kubeadm(step: UpdateKubeadm, context: StepContext) -> None:
     """From the text that is there now. The first one is kept in a file."""
-    from etcdpilot.rendering.kubeadm_config import with_external_etcd
+    from etcdpilot.rendering.kubeadm_etcd_section import with_external_etcd
 
     consumer = next(each for each in context.wanted.consumers if each.title == step.consumer)
     access = ConsumerAccess(step.urls, *step.paths)

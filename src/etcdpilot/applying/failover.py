@@ -9,7 +9,7 @@ from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import HostFailed, SpecError
 from etcdpilot.model.spec.consumers import RESTART_NEEDED, ConsumerSpec
 from etcdpilot.model.steps.consumer_steps import PauseFailover, ResumeFailover
-from etcdpilot.observing.installed.consumer_files import look_at_consumer
+from etcdpilot.observing.installed.consumer_host_files import look_at_consumer
 from etcdpilot.rendering.consumer_commands import stopped_command
 from etcdpilot.rendering.patroni_commands import (
     IS_PAUSED,
@@ -22,7 +22,7 @@ from etcdpilot.rendering.patroni_commands import (
     note_file,
     patronictl,
 )
-from etcdpilot.state.consumer_restarts import note_paused, note_resumed, paused_programs
+from etcdpilot.state.consumer_records import note_paused, note_resumed, paused_programs
 
 
 async def pause(step: PauseFailover, context: StepContext) -> None:

@@ -1,7 +1,7 @@
 """Keeps the files of others that the first unit of an adopted member replaces."""
 
 from etcdpilot.applying.context import StepContext
-from etcdpilot.hosts.scripts.write import KEEP_ORIGINALS
+from etcdpilot.hosts.scripts.write_files import KEEP_ORIGINALS
 from etcdpilot.model.spec.files import FileToWrite
 from etcdpilot.platforms.registry import platform_of
 

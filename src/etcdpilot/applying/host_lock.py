@@ -33,7 +33,7 @@ from msgspec import Struct
 
 from etcdpilot.hosts.cluster_hosts import ClusterHosts
 from etcdpilot.hosts.concurrency import cancel_all
-from etcdpilot.hosts.lock import STALE_SECONDS, HostLock
+from etcdpilot.hosts.lock_on_host import STALE_SECONDS, HostLock
 from etcdpilot.model.advice import Advice, Command, Remedy
 from etcdpilot.model.edits import SpecEdit
 from etcdpilot.model.errors import Busy, HostFailed, LockLost, NotInCharge, Refused

@@ -34,11 +34,11 @@ from etcdpilot.model.steps.member_steps import (
 )
 from etcdpilot.observing.clock import until
 from etcdpilot.observing.members.member_status import ask, ask_only
-from etcdpilot.state.clients import note_leaving
+from etcdpilot.state.issued_certificates import note_leaving
 
 if TYPE_CHECKING:
     from etcdpilot.applying.context import StepContext
-    from etcdpilot.etcd.api.cluster import ClusterService
+    from etcdpilot.etcd.api.member_list import ClusterService
 
 PATIENCE = 60.0
 UNHEALTHY = "unhealthy cluster"  # the words of etcd
@@ -85,7 +85,7 @@ async def add_learner(step: AddLearner, context: StepContext) -> None:
     # The answer to the request may have been lost, and with it the client's own check.
     for entry in await entries(context.connection):
         if is_new(entry) and not (entry.is_learner or entry.name):
-            from etcdpilot.etcd.api.learners import added_as_voter  # with gRPC
+            from etcdpilot.etcd.api.learner_proof import added_as_voter  # with gRPC
 
             raise added_as_voter(entry.id)
 

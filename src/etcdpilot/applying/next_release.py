@@ -17,8 +17,8 @@ from etcdpilot.model.knowledge import Known
 from etcdpilot.model.sentences import listed
 from etcdpilot.model.spec.cluster import ClusterSpec, Directory
 from etcdpilot.observing.clock import until
+from etcdpilot.observing.members.etcd_users import ask_whether_enabled
 from etcdpilot.observing.members.member_status import ask
-from etcdpilot.observing.members.users import ask_whether_enabled
 
 if TYPE_CHECKING:
     from etcdpilot.applying.context import StepContext

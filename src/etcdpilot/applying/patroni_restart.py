@@ -18,7 +18,7 @@ from etcdpilot.hosts.consumer_host import open_consumer
 from etcdpilot.model.errors import EtcdpilotError, HostFailed
 from etcdpilot.model.plans import patroni_order
 from etcdpilot.model.spec.consumers import ConsumerSpec
-from etcdpilot.model.state.consumer_restarts import (
+from etcdpilot.model.state.owed_restarts import (
     HeldPatroni,
     PatroniCluster,
     PatroniKeys,
@@ -29,7 +29,7 @@ from etcdpilot.model.state.restore_record import Restore
 from etcdpilot.model.steps.consumer_steps import HoldPatroni, RestartPatroni, UpdateConsumer
 from etcdpilot.observing.installed.patroni_nodes import clusters_of, look_at_node, look_at_patroni
 from etcdpilot.rendering.patroni_commands import start_command, stop_command, stop_postgres_command
-from etcdpilot.state.consumer_restarts import (
+from etcdpilot.state.consumer_records import (
     note_held,
     note_outcome,
     note_prefixes,

@@ -4,8 +4,8 @@ from collections.abc import Iterable
 from pathlib import Path
 
 from etcdpilot.applying.context import StepContext
-from etcdpilot.libs.messages import MESSAGES
-from etcdpilot.libs.replay.auth import (
+from etcdpilot.libs.etcd_messages import MESSAGES
+from etcdpilot.libs.replay.auth_requests import (
     AUTH,
     READ,
     READ_AND_WRITE,
@@ -24,7 +24,7 @@ from etcdpilot.model.errors import ClusterFailed
 from etcdpilot.model.etcd.answers import Access
 from etcdpilot.model.spec.users import RoleSpec
 from etcdpilot.model.state.restore_record import NO_PASSWORD_HASH, Restore, RestoredAuth
-from etcdpilot.observing.members.users import ask_whether_enabled
+from etcdpilot.observing.members.etcd_users import ask_whether_enabled
 
 KINDS = {Access.READ: READ, Access.WRITE: WRITE, Access.READWRITE: READ_AND_WRITE}
 

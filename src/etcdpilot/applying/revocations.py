@@ -11,7 +11,7 @@ from etcdpilot.model.state.recorded_state import OpenWatches
 from etcdpilot.pki.revocation_lists import list_der
 from etcdpilot.rendering.certificate_files import list_file
 from etcdpilot.state.records import OPEN_WATCHES
-from etcdpilot.state.watches import recorded_watches
+from etcdpilot.state.watch_records import recorded_watches
 
 if TYPE_CHECKING:
     from etcdpilot.applying.context import StepContext

@@ -14,13 +14,13 @@ from etcdpilot.hosts.concurrency import gather_all
 from etcdpilot.model.errors import HostFailed, SpecError
 from etcdpilot.model.sentences import listed
 from etcdpilot.model.spec.cluster import ClusterSpec
-from etcdpilot.model.spec.watch import WATCH_VARIABLE, parse_watch
+from etcdpilot.model.spec.rollout_watch_time import WATCH_VARIABLE, parse_watch
 from etcdpilot.model.state.membership import MemberState
 from etcdpilot.model.state.observation import HostObservation
 from etcdpilot.model.state.rollout import ChangedMember, digest_of
 from etcdpilot.model.steps.member_steps import StartLearner
 from etcdpilot.model.steps.steps import Step, changes_running_member
-from etcdpilot.observing.starts.services import why_not_running
+from etcdpilot.observing.starts.service_states import why_not_running
 from etcdpilot.platforms.interface import Platform
 from etcdpilot.platforms.registry import platform_of
 

@@ -10,7 +10,7 @@ from etcdpilot.applying.waits import answers, time_for_data
 from etcdpilot.etcd.cluster_connection import ClusterConnection, TlsCredentials
 from etcdpilot.etcd.errors import Denied
 from etcdpilot.hosts.concurrency import gather_all
-from etcdpilot.hosts.setup.stand_in import StandIn
+from etcdpilot.hosts.setup.stand_in_run import StandIn
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import ClusterFailed, StalePlanError
 from etcdpilot.model.etcd.versions import Version
@@ -19,8 +19,13 @@ from etcdpilot.model.spec.users import ROOT, operator_user
 from etcdpilot.model.state.observation import Process
 from etcdpilot.model.steps.user_steps import SetRootPassword, StartWithoutLogin
 from etcdpilot.rendering.process_options import running_options
-from etcdpilot.rendering.stand_in import stand_in_options
-from etcdpilot.state.users import digest_of, keep_root_password, note_login, provide_password
+from etcdpilot.rendering.stand_in_options import stand_in_options
+from etcdpilot.state.user_passwords import (
+    digest_of,
+    keep_root_password,
+    note_login,
+    provide_password,
+)
 
 if TYPE_CHECKING:
     from etcdpilot.applying.context import StepContext

@@ -25,7 +25,7 @@ from etcdpilot.model.steps.certificate_steps import AdvanceCaRotation, IssueOper
 from etcdpilot.observing.recorded_state import authority, authority_beside, operator, trust_digest
 from etcdpilot.state.directory import KeptPair, LockedState
 from etcdpilot.state.records import AUTHORITIES, NEXT_AUTHORITIES
-from etcdpilot.state.rotation import note_rotation, retire_authority
+from etcdpilot.state.rotation_authorities import note_rotation, retire_authority
 
 
 async def issue_operator(step: IssueOperatorCertificate, context: StepContext) -> None:

@@ -5,9 +5,9 @@ from datetime import datetime
 
 from etcdpilot.model.errors import SpecError
 from etcdpilot.model.state.serials import KeyOwner, OwnedCertificate
-from etcdpilot.observing.certificates.client_files import unrecorded_certificates
-from etcdpilot.state.clients import note_serials
+from etcdpilot.observing.certificates.issued_client_files import unrecorded_certificates
 from etcdpilot.state.directory import LockedState
+from etcdpilot.state.issued_certificates import note_serials
 from etcdpilot.state.records import REVOKED
 
 

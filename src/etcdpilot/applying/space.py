@@ -20,7 +20,7 @@ from etcdpilot.model.etcd.answers import AlarmType, MemberStatus
 from etcdpilot.model.etcd.space import FULL, NEARLY_FULL, seconds_for
 from etcdpilot.model.knowledge import Known, Unknown
 from etcdpilot.model.next_step import USE_REPAIR
-from etcdpilot.model.reports.room import room_remedy, usage_text
+from etcdpilot.model.reports.database_room import room_remedy, usage_text
 from etcdpilot.model.state.membership import LAGGING
 from etcdpilot.model.state.restore_record import DEFAULT_QUOTA
 from etcdpilot.model.steps.space_steps import (
@@ -31,7 +31,7 @@ from etcdpilot.model.steps.space_steps import (
 )
 from etcdpilot.model.units import size
 from etcdpilot.observing.clock import until
-from etcdpilot.observing.keys.contents import look_at_contents
+from etcdpilot.observing.keys.key_scan import look_at_contents
 from etcdpilot.observing.members.member_pages import quota_in_metrics
 from etcdpilot.observing.members.member_status import ask
 

@@ -8,10 +8,10 @@ from etcdpilot.applying.context import StepContext
 from etcdpilot.applying.next_release import cluster_version_reached
 from etcdpilot.applying.v2_data import require_no_v2_data
 from etcdpilot.backups.keyring import Keyring
-from etcdpilot.backups.save import save_to_store
+from etcdpilot.backups.saving import save_to_store
 from etcdpilot.backups.second_store import with_copy
-from etcdpilot.backups.source import choose_source
-from etcdpilot.backups.v2_keys import v2_exporter
+from etcdpilot.backups.source_member import choose_source
+from etcdpilot.backups.v2_backups import v2_exporter
 from etcdpilot.etcd.errors import Rejected
 from etcdpilot.files.atomic_writes import writing
 from etcdpilot.files.scratch import scratch_folder
@@ -37,7 +37,7 @@ from etcdpilot.observing.clock import until
 from etcdpilot.observing.members.member_status import ask, ask_only
 from etcdpilot.state.last_backup import note_backup
 from etcdpilot.state.records import REHEARSAL
-from etcdpilot.state.rotation import note_final_backup
+from etcdpilot.state.rotation_authorities import note_final_backup
 from etcdpilot.state.store_patience import store_patience
 
 PATIENCE = 60.0

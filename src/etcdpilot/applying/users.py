@@ -39,9 +39,9 @@ from etcdpilot.model.steps.user_steps import (
 from etcdpilot.platforms.registry import platform_of
 from etcdpilot.rendering.consumer_commands import stopped_command
 from etcdpilot.rendering.consumer_settings import patroni_identity
-from etcdpilot.state.clients import forget_clients, issued_clients
+from etcdpilot.state.issued_certificates import forget_clients, issued_clients
 from etcdpilot.state.records import OPEN_WATCHES
-from etcdpilot.state.users import (
+from etcdpilot.state.user_passwords import (
     NO_PASSWORD,
     digest_of,
     keep_root_password,
@@ -51,7 +51,7 @@ from etcdpilot.state.users import (
     root_passwords,
     usable_password,
 )
-from etcdpilot.state.watches import recorded_watches
+from etcdpilot.state.watch_records import recorded_watches
 
 if TYPE_CHECKING:
     from etcdpilot.applying.context import StepContext

@@ -68,7 +68,7 @@ async def require_no_v2_data(
 
 async def keep_v2_keys(restore: Restore, context: StepContext) -> None:
     """The restored cluster has none. They can be read only while a member serves clients."""
-    from etcdpilot.backups.v2_keys import export_v2
+    from etcdpilot.backups.v2_backups import export_v2
 
     if has_switched(context.state, restore):  # a lost member that is back has older ones
         return
@@ -83,7 +83,7 @@ async def keep_v2_keys(restore: Restore, context: StepContext) -> None:
 async def drop_v2_store(step: DropV2Store, context: StepContext) -> None:
     """Each key is deleted only if it is unchanged, and each directory only if it is empty. So a
     client that still writes loses nothing."""
-    from etcdpilot.observing.keys.v2_store import hidden_on_hosts, read_v2_store, v2_client
+    from etcdpilot.observing.keys.v2_store_reader import hidden_on_hosts, read_v2_store, v2_client
 
     connection = context.connection
     content = await read_v2_store(connection, hidden_on_hosts(context.wanted, context.hosts))

@@ -14,7 +14,7 @@ from etcdpilot.drivers.registry import driver_of
 from etcdpilot.hosts.cluster_hosts import ClusterHosts
 from etcdpilot.hosts.concurrency import gather_all
 from etcdpilot.hosts.interface import Binaries
-from etcdpilot.hosts.setup.install import can_install_own, hash_in_advance, install_own
+from etcdpilot.hosts.setup.install_etcd import can_install_own, hash_in_advance, install_own
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import SpecError
 from etcdpilot.model.etcd.releases import OLDEST_LINE, warnings_when_building

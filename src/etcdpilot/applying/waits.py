@@ -24,8 +24,8 @@ from etcdpilot.model.state.membership import MemberState, Quorum
 from etcdpilot.model.state.observation import EtcdObservation
 from etcdpilot.observing.members.member_status import ask, ask_only, require_login
 from etcdpilot.observing.members.signs import membership
-from etcdpilot.observing.starts.causes import FailureCause, Outlook, for_member
-from etcdpilot.observing.starts.services import diagnose_peer_rejection, why_not_running
+from etcdpilot.observing.starts.logged_causes import FailureCause, Outlook, for_member
+from etcdpilot.observing.starts.service_states import diagnose_peer_rejection, why_not_running
 
 if TYPE_CHECKING:
     from etcdpilot.applying.context import StepContext

@@ -28,7 +28,7 @@ from pathlib import Path
 
 from msgspec import Struct, field
 
-from etcdpilot.backups.directory import looks_unmounted
+from etcdpilot.backups.directory_store import looks_unmounted
 from etcdpilot.backups.interface import (
     AlreadyThere,
     FileArchived,

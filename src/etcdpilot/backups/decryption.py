@@ -11,8 +11,8 @@ from collections.abc import Iterator, Sequence
 from pathlib import Path
 
 from etcdpilot.libs.archives.extractor import require_room
-from etcdpilot.libs.envelope.keys import AgeIdentity
-from etcdpilot.libs.envelope.streams import PIECE, NotOpened, WrongKey, decrypt, unseal
+from etcdpilot.libs.envelope.age_keys import AgeIdentity
+from etcdpilot.libs.envelope.sealed_streams import PIECE, NotOpened, WrongKey, decrypt, unseal
 from etcdpilot.libs.snapshot.values import Manifest
 
 PASSPHRASE = b"age-encryption.org/v1\n-> scrypt "

@@ -12,13 +12,13 @@ from msgspec import Struct
 from etcdpilot.backups.catalogue import keep_backup
 from etcdpilot.backups.interface import SnapshotStore
 from etcdpilot.backups.member_comparison import compared_with
-from etcdpilot.backups.save import Saved, count_offline, new_manifest
-from etcdpilot.backups.source import ANSWER_SECONDS
+from etcdpilot.backups.saving import Saved, count_offline, new_manifest
+from etcdpilot.backups.source_member import ANSWER_SECONDS
 from etcdpilot.backups.staged_backup import drafts_in
 from etcdpilot.backups.state_labels import with_origin
 from etcdpilot.etcd.cluster_connection import ClusterConnection
 from etcdpilot.hosts.interface import Host
-from etcdpilot.hosts.scripts.snapshots import Listed, Receiver
+from etcdpilot.hosts.scripts.timer_snapshots import Listed, Receiver
 from etcdpilot.libs.snapshot.values import Expected, Manifest
 from etcdpilot.libs.snapshot.verify import verify
 from etcdpilot.model.errors import ClusterFailed, HostFailed

@@ -32,7 +32,7 @@ from etcdpilot.state.lock import locked
 from etcdpilot.state.records import BACKUP_KEY, BACKUP_SIGNING, SigningKey, damaged
 
 if TYPE_CHECKING:
-    from etcdpilot.libs.envelope.keys import AgeIdentity
+    from etcdpilot.libs.envelope.age_keys import AgeIdentity
     from etcdpilot.model.spec.cluster import ClusterSpec
 
 # From the command line. They hold for every backup that the command reads, wherever it finds one.
@@ -105,7 +105,7 @@ class Keyring(Struct, frozen=True):
         return found
 
     def _local_recipient(self) -> str:
-        from etcdpilot.libs.envelope.keys import public_key_of
+        from etcdpilot.libs.envelope.age_keys import public_key_of
 
         assert self.state is not None
         try:
@@ -115,7 +115,7 @@ class Keyring(Struct, frozen=True):
 
     @staticmethod
     def _complete(state: StateFolder, *, has_local_key: bool) -> None:
-        from etcdpilot.libs.envelope.keys import new_identity
+        from etcdpilot.libs.envelope.age_keys import new_identity
         from etcdpilot.libs.envelope.signatures import new_signing_key
 
         if state.read(BACKUP_SIGNING) and (not has_local_key or state.read(BACKUP_KEY)):
@@ -132,7 +132,7 @@ class Keyring(Struct, frozen=True):
 
 def applied_recipients(settings: Settings) -> set[str]:
     """Return the public keys of `backup.encrypt-to`, which is a list or a text with several."""
-    from etcdpilot.libs.envelope.keys import plain_recipient, split_public_keys
+    from etcdpilot.libs.envelope.age_keys import plain_recipient, split_public_keys
 
     start = f"{ENCRYPT_TO}["
     texts = [key[len(start) : -1] for key in settings if key.startswith(start)]
@@ -154,7 +154,7 @@ def key_text(path: Path) -> str:
 
 
 def _parse_identities(name: str, text: str) -> list[AgeIdentity]:
-    from etcdpilot.libs.envelope.keys import identities_in
+    from etcdpilot.libs.envelope.age_keys import identities_in
 
     try:
         return identities_in(text)

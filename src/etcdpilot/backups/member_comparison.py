@@ -9,7 +9,7 @@ from copy import replace
 from pathlib import Path
 from typing import TYPE_CHECKING
 
-from etcdpilot.backups.source import ANSWER_SECONDS
+from etcdpilot.backups.source_member import ANSWER_SECONDS
 from etcdpilot.etcd.errors import Compacted
 from etcdpilot.libs.key_value import KeyValue
 from etcdpilot.libs.snapshot.arrival import Arrival

@@ -133,7 +133,7 @@ def is_encrypted(given: BackupInput, head: bytes) -> bool:
 
 async def decrypted(given: BackupInput, out: Path) -> BackupInput:
     from etcdpilot.backups.decryption import NeedsPassphrase, decrypt_file
-    from etcdpilot.libs.envelope.streams import NotOpened, WrongKey
+    from etcdpilot.libs.envelope.sealed_streams import NotOpened, WrongKey
 
     identities, ended = given.keyring.identities(), threading.Event()
     try:

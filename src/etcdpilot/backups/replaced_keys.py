@@ -78,7 +78,7 @@ class ReplacedKeysWriter:
         if not keyring.settings.encrypt_to:
             write_private(path, self._spool)
             return path
-        from etcdpilot.libs.envelope.streams import seal
+        from etcdpilot.libs.envelope.sealed_streams import seal
 
         with tempfile.TemporaryFile() as encrypted:
             pieces = iter(partial(self._spool.read, PIECE), b"")
@@ -119,7 +119,7 @@ def read_with_successors(path: Path, keyring: Keyring) -> tuple[ReplacedKeys, Ma
 
 def decrypted(content: bytes, path: Path, keyring: Keyring) -> bytes:
     """Open it with the key of the state directory, or those of --decrypt-with."""
-    from etcdpilot.libs.envelope.streams import NotOpened, unsealed
+    from etcdpilot.libs.envelope.sealed_streams import NotOpened, unsealed
 
     try:
         return unsealed(content, keyring.identities(), REPLACED_KEYS.largest)

@@ -5,7 +5,7 @@ from pathlib import Path
 
 from etcdpilot.backups.catalogue import manifest_bytes, manifest_path
 from etcdpilot.backups.keyring import Sealing
-from etcdpilot.backups.save import count_offline, new_manifest
+from etcdpilot.backups.saving import count_offline, new_manifest
 from etcdpilot.backups.staged_backup import Draft, Drafts, draft_in
 from etcdpilot.files.atomic_writes import write_private
 from etcdpilot.files.permissions import make_directory

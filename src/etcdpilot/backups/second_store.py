@@ -18,7 +18,7 @@ from etcdpilot.backups.catalogue import (
 from etcdpilot.backups.interface import AlreadyThere, NotThere, SnapshotStore, StoreFailed, read_all
 from etcdpilot.backups.lineage import Timelines
 from etcdpilot.backups.object_store import ObjectStore
-from etcdpilot.backups.save import Saved
+from etcdpilot.backups.saving import Saved
 from etcdpilot.backups.verification import backups, is_as_saved, stored_file
 from etcdpilot.files.user_files import digest_of
 from etcdpilot.libs.snapshot.values import Manifest

@@ -53,7 +53,7 @@ class Drafts:
         """Blocks. With `arrival`, it follows the snapshot while that is received."""
         if not self.is_encrypted:
             return
-        from etcdpilot.libs.envelope.streams import seal
+        from etcdpilot.libs.envelope.sealed_streams import seal
 
         digest, file = hashlib.sha256(), FlushedFile(self.stored.descriptor)
 
@@ -82,7 +82,7 @@ class Drafts:
     def finished(self, manifest: Manifest, v2: bytes = b"") -> tuple[Manifest, bytes]:
         """The manifest and the export of the v2 keys, as they are stored."""
         if self.is_encrypted:
-            from etcdpilot.libs.envelope.streams import sealed
+            from etcdpilot.libs.envelope.sealed_streams import sealed
 
             assert self.encryption is not None
             manifest = replace(manifest, encryption=self.encryption, format=ENCRYPTED_FORMAT)

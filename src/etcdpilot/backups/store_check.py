@@ -15,7 +15,7 @@ from etcdpilot.backups.plain_snapshot import BackupInput, NoSnapshot
 from etcdpilot.backups.stored_hash import proof_before_reading
 from etcdpilot.backups.stream.chains import MOST_DAMAGED, Chain, Chains
 from etcdpilot.backups.stream.segments import folder_of_chains, segment_name
-from etcdpilot.backups.v2_keys import with_v2_keys
+from etcdpilot.backups.v2_backups import with_v2_keys
 from etcdpilot.backups.verification import is_as_saved, opened_backup
 from etcdpilot.libs.snapshot.values import Fault, FaultKind, Verdict
 from etcdpilot.model.advice import Advice

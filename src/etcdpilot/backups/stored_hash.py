@@ -15,7 +15,7 @@ from pathlib import Path
 from typing import Protocol
 
 from etcdpilot.backups.catalogue import manifest_path, stem_of
-from etcdpilot.backups.directory import DirectoryStore
+from etcdpilot.backups.directory_store import DirectoryStore
 from etcdpilot.backups.interface import CHUNK, SnapshotStore, StoreFailed, read_all
 from etcdpilot.backups.object_store import ObjectStore
 from etcdpilot.files.user_files import parse_json, read_text

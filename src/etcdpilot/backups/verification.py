@@ -19,7 +19,7 @@ from etcdpilot.backups.catalogue import (
     stem_of,
 )
 from etcdpilot.backups.catalogue import backups as backups
-from etcdpilot.backups.directory import DirectoryStore
+from etcdpilot.backups.directory_store import DirectoryStore
 from etcdpilot.backups.interface import (
     REHYDRATE,
     FileArchived,
@@ -40,7 +40,7 @@ from etcdpilot.backups.plain_snapshot import (
     no_key,
     readable,
 )
-from etcdpilot.backups.source import ANSWER_SECONDS, choose_source
+from etcdpilot.backups.source_member import ANSWER_SECONDS, choose_source
 from etcdpilot.etcd.cluster_connection import ClusterConnection
 from etcdpilot.files.user_files import UnreadableFile, digest_of, parse_json, read_text
 from etcdpilot.libs.archives.formats import is_age

@@ -7,7 +7,7 @@ from typing import Any
 import click
 
 from etcdpilot.console.advice import warn
-from etcdpilot.console.selecting.options import SSH_LOGIN, ca_key_option
+from etcdpilot.console.selecting.shared_options import SSH_LOGIN, ca_key_option
 
 
 @click.command()
@@ -42,12 +42,12 @@ def adopt(user: str | None, etcd_dir: str | None, **options: Any) -> None:
     certificates and data, and `repair` can use the file.
     """
     from etcdpilot.console.advice import repeat_only_options, say
-    from etcdpilot.console.results.adoption import adoption_text
+    from etcdpilot.console.results.adoption_output import adoption_text
     from etcdpilot.console.selecting.endpoints import ClusterOptions
     from etcdpilot.model.etcd.releases import warnings_when_building
     from etcdpilot.model.etcd.versions import Version
     from etcdpilot.workflows.context.initial_retention import with_retention
-    from etcdpilot.workflows.members.adopt import describe, remember
+    from etcdpilot.workflows.members.adopt_cluster import describe, remember
     from etcdpilot.workflows.members.adoption_options import AdoptionOptions
 
     repeat_only_options()

@@ -4,7 +4,7 @@ from pathlib import Path
 
 import click
 
-from etcdpilot.console.changing.changes import change_cluster, confirm_removals, maintain
+from etcdpilot.console.changing.terminal_changes import change_cluster, confirm_removals, maintain
 from etcdpilot.console.selecting.invocation import (
     DIFF,
     EVENTS,
@@ -14,10 +14,10 @@ from etcdpilot.console.selecting.invocation import (
     Invocation,
     shared,
 )
-from etcdpilot.console.selecting.options import ALLOW_REDUCED_REDUNDANCY, ALLOW_REVERT, EMPTY
+from etcdpilot.console.selecting.shared_options import ALLOW_REDUCED_REDUNDANCY, ALLOW_REVERT, EMPTY
 from etcdpilot.model.plans.plans import Plan
 from etcdpilot.model.spec.upkeep_policy import AutomaticChange
-from etcdpilot.workflows.commands import changes
+from etcdpilot.workflows.commands import command_changes
 from etcdpilot.workflows.plan_files import applying_proposal, as_saved, read_plan
 
 
@@ -63,7 +63,7 @@ def apply(
         apply_proposal(call, saved_plan.plan, saved_plan.proposed)
         return
     cluster = call.select_cluster()
-    change = changes.apply(
+    change = command_changes.apply(
         new_password=users,
         allow_reduced_redundancy=reduced_redundancy,
         allow_revert=revert,

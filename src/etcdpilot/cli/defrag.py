@@ -4,7 +4,7 @@ from typing import Any
 
 import click
 
-from etcdpilot.console.changing.changes import maintain
+from etcdpilot.console.changing.terminal_changes import maintain
 from etcdpilot.console.groups import flag
 from etcdpilot.console.selecting.invocation import CHANGES, ENDPOINTS, FILE, Invocation, shared
 
@@ -29,7 +29,7 @@ NOTHING = "Nothing to do: no database has much free space in it. To defragment a
 def defrag(call: Invocation, **options: Any) -> None:
     """Return free space in the databases to the disks, one member at a time, the leader last. All
     members must be healthy."""
-    from etcdpilot.workflows.commands import changes
+    from etcdpilot.workflows.commands import command_changes
 
-    change = changes.defrag(**options)
+    change = command_changes.defrag(**options)
     maintain(call, call.choose_cluster(), change, NOTHING)

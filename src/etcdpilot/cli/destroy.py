@@ -12,7 +12,7 @@ from msgspec.structs import asdict
 from etcdpilot.console import documents
 from etcdpilot.console.advice import say
 from etcdpilot.console.changing.dialog import Terminal, cluster_and_place, confirm_name
-from etcdpilot.console.changing.way_back import way_back_document
+from etcdpilot.console.changing.way_back_output import way_back_document
 from etcdpilot.console.groups import flag
 from etcdpilot.console.selecting.cluster_selection import (
     LOCAL_FOLDER,
@@ -20,7 +20,7 @@ from etcdpilot.console.selecting.cluster_selection import (
     select_cluster,
 )
 from etcdpilot.console.selecting.invocation import DIFF, EVENTS, FILE, OUTPUT, Invocation, shared
-from etcdpilot.console.selecting.options import yes_i_mean
+from etcdpilot.console.selecting.shared_options import yes_i_mean
 from etcdpilot.console.text import wrapped
 from etcdpilot.model.advice import Advice, Command, Remedy
 from etcdpilot.model.errors import Refused, SpecError
@@ -30,7 +30,7 @@ from etcdpilot.model.sentences import listed
 if TYPE_CHECKING:
     from etcdpilot.model.plans.plans import Plan
     from etcdpilot.workflows.context.cluster_context import ClusterContext
-    from etcdpilot.workflows.members.destroy import Destroyed
+    from etcdpilot.workflows.members.cluster_removal import Destroyed
 
 
 @click.command()
@@ -60,7 +60,7 @@ def destroy(
     are renamed, not deleted. Services, configuration, certificates and their keys are removed. The
     binaries of etcd are removed too, unless another service uses them.
     """
-    from etcdpilot.workflows.members import destroy as workflow
+    from etcdpilot.workflows.members import cluster_removal
 
     if call.yes and meant is None:
         meant = ""
@@ -81,7 +81,7 @@ def destroy(
         confirm(context, meant)
 
     terminal = Terminal(ask, call.format, nothing)
-    destroyed = asyncio.run(workflow.destroy(chosen, frozenset(gone), terminal))
+    destroyed = asyncio.run(cluster_removal.destroy(chosen, frozenset(gone), terminal))
     if destroyed is None:
         return
     if call.wants_json:
@@ -144,7 +144,7 @@ def schedule_text(destroyed: Destroyed) -> Remedy:
 
 def free_host(call: Invocation, name: str | None, host: str, meant: str | None) -> None:
     """Free the host of a former member, while its cluster exists or after it was destroyed."""
-    from etcdpilot.workflows.members import destroy as workflow
+    from etcdpilot.workflows.members import cluster_removal
 
     try:
         chosen = call.select_cluster(needs_hosts=False)
@@ -170,7 +170,7 @@ def free_host(call: Invocation, name: str | None, host: str, meant: str | None) 
         confirm_name(context, meant, question=question, refused=refused, why=why, host=host)
 
     terminal = Terminal(ask, call.format, f"Nothing of {cluster} is installed on {host}.")
-    freed = asyncio.run(workflow.free_host(chosen, cluster, host, terminal))
+    freed = asyncio.run(cluster_removal.free_host(chosen, cluster, host, terminal))
     if freed is not None and call.prints_text:
         say("\n".join([f"{host} is free.", *kept_data(freed)]))
 

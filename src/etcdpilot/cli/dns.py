@@ -17,7 +17,7 @@ from etcdpilot.model.units import plural
 
 if TYPE_CHECKING:
     from etcdpilot.model.findings import Finding
-    from etcdpilot.model.reports.names import NamesObservation
+    from etcdpilot.model.reports.dns_answers import NamesObservation
 
 
 @click.group(cls=Verbs)
@@ -39,7 +39,7 @@ def dns() -> None:
 def print_records(call: Invocation, domain: str | None, kind: str) -> None:
     """Print the SRV records for members and for clients, and the address records of the members."""
     from etcdpilot.rendering import dns_records
-    from etcdpilot.workflows.doctor.dns import domain_of
+    from etcdpilot.workflows.doctor.dns_check import domain_of
 
     chosen = call.select_cluster()
     domain_name = domain_of(chosen.wanted, domain)
@@ -58,7 +58,7 @@ def print_records(call: Invocation, domain: str | None, kind: str) -> None:
 def check(call: Invocation, domain: str | None) -> None:
     """Compare the records that the cluster needs with those that the hosts' resolvers return. Exits
     with 1 if something is wrong."""
-    from etcdpilot.workflows.doctor.dns import check_records
+    from etcdpilot.workflows.doctor.dns_check import check_records
 
     chosen = call.select_cluster()
     observed, found = asyncio.run(check_records(chosen, domain))

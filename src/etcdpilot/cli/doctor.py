@@ -60,7 +60,7 @@ def doctor(
 
     Works with every etcd cluster. Without a cluster file, pass --host or --endpoints, except on a
     machine that has a member. Exits with 1 if a finding has the severity `error` or `critical`."""
-    from etcdpilot.console.findings import diagnosis as texts
+    from etcdpilot.console.findings import diagnosis_output
 
     if report is not None and report.suffix not in (".html", ".md"):
         raise SpecError(f"{report} must end with .html or .md.")
@@ -71,7 +71,7 @@ def doctor(
         )
     diagnose = find_diagnosis(call, compare_data=compare_data, deep=deep, with_problems=True)
     if watch:
-        asyncio.run(texts.watch(diagnose, as_json=call.wants_json, details=details))
+        asyncio.run(diagnosis_output.watch(diagnose, as_json=call.wants_json, details=details))
     diagnosis = asyncio.run(diagnose(None))
     if report is not None:
         from etcdpilot.console.findings.diagnosis_report import write_report
@@ -83,5 +83,5 @@ def doctor(
 
         click.echo(dump(diagnosis_document(diagnosis)))
     else:
-        say(texts.diagnosis_text(diagnosis, details=details))
+        say(diagnosis_output.diagnosis_text(diagnosis, details=details))
     sys.exit(1 if diagnosis.is_bad else 0)

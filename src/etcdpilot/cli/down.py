@@ -9,8 +9,8 @@ from typing import TYPE_CHECKING
 import click
 
 from etcdpilot.console.advice import say
-from etcdpilot.console.changing.changes import format_for
 from etcdpilot.console.changing.dialog import Terminal, cluster_and_place, confirm_name
+from etcdpilot.console.changing.terminal_changes import format_for
 from etcdpilot.console.groups import flag
 from etcdpilot.console.selecting.cluster_selection import (
     LOCAL_FOLDER,
@@ -18,7 +18,7 @@ from etcdpilot.console.selecting.cluster_selection import (
     select_cluster,
 )
 from etcdpilot.console.selecting.invocation import DRY_RUN, FILE, OUTPUT, Invocation, shared
-from etcdpilot.console.selecting.options import MEANT
+from etcdpilot.console.selecting.shared_options import MEANT
 from etcdpilot.model.advice import Command
 
 if TYPE_CHECKING:
@@ -36,7 +36,7 @@ if TYPE_CHECKING:
 def down(call: Invocation, name: str | None, meant: str | None) -> None:
     """Stop every member. The data is kept. `up` starts the members again."""
     from etcdpilot.workflows.change.execute import execute
-    from etcdpilot.workflows.commands import changes
+    from etcdpilot.workflows.commands import command_changes
 
     if name and not (LOCAL_FOLDER / name / "cluster.yaml").exists():
         require_no_member(name, "stop")
@@ -44,7 +44,7 @@ def down(call: Invocation, name: str | None, meant: str | None) -> None:
         str(LOCAL_FOLDER / name / "cluster.yaml") if name else call.file, call.state
     )
 
-    change = changes.down()
+    change = command_changes.down()
     nothing = f"No member of {chosen.wanted.name} runs on a host that can be reached."
     if not chosen.wanted.abilities.has_separate_machines:
         nothing = f"{chosen.wanted.name} is not running."

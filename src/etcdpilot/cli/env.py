@@ -14,7 +14,7 @@ from etcdpilot.model.advice import Command
 from etcdpilot.model.errors import SpecError
 from etcdpilot.model.spec.cluster import ClientAccess
 from etcdpilot.model.spec.users import ROOT
-from etcdpilot.releases.etcdctl import environment_for, find_etcdctl
+from etcdpilot.releases.etcdctl_program import environment_for, find_etcdctl
 from etcdpilot.workflows.clients.client_settings import (
     find_certificate,
     showing_root_password,
@@ -22,7 +22,7 @@ from etcdpilot.workflows.clients.client_settings import (
     with_login,
     with_server_name,
 )
-from etcdpilot.workflows.clients.etcdctl import access, is_out_of_reach
+from etcdpilot.workflows.clients.etcdctl_run import access, is_out_of_reach
 from etcdpilot.workflows.context.cluster import Cluster
 
 
@@ -96,21 +96,23 @@ def print_access(chosen: Cluster, given: ClientAccess) -> None:
 def print_parameters(chosen: Cluster, consumer: str) -> None:
     """Print the program's options; as comments, what must be done first."""
     from etcdpilot.model.spec.consumers import Program
-    from etcdpilot.rendering import consumers
+    from etcdpilot.rendering import consumer_connections
 
     program = Program(consumer)
     if given := chosen.access:
         urls = chosen.pods.config.endpoints if chosen.pods else urls_of(given)
         files = map(absolute, (given.cacert, given.cert, given.key))
-        access = logged_in = consumers.ConsumerAccess(urls, *files)
-        steps = consumers.first_steps(program, access) if program is Program.APISIX else ()
+        access = logged_in = consumer_connections.ConsumerAccess(urls, *files)
+        steps = (
+            consumer_connections.first_steps(program, access) if program is Program.APISIX else ()
+        )
     else:
         paths, needed = find_certificate(chosen, program) if chosen.wanted.encrypted else ((), ())
-        access = consumers.ConsumerAccess(urls_for_clients(chosen.wanted), *paths)
+        access = consumer_connections.ConsumerAccess(urls_for_clients(chosen.wanted), *paths)
         access = with_server_name(chosen, program, access)
         logged_in = with_login(chosen, program, access)
-        steps = (*needed, *consumers.first_steps(program, access))
-    for line in consumers.consumer_lines(program, logged_in):
+        steps = (*needed, *consumer_connections.first_steps(program, access))
+    for line in consumer_connections.consumer_lines(program, logged_in):
         click.echo(line)
     for step in steps:
         say("# " + step)
@@ -127,7 +129,7 @@ def print_helm_values(call: Invocation, consumer: str | None) -> None:
 
 
 def warn_if_too_old(chosen: Cluster, kubernetes: str) -> None:
-    from etcdpilot.rendering.consumers import too_old_for
+    from etcdpilot.rendering.consumer_connections import too_old_for
 
     if chosen.wanted.version is None:
         return

@@ -5,8 +5,8 @@ import re
 
 import click
 
-from etcdpilot.console.selecting.completion import complete_codes
 from etcdpilot.console.selecting.invocation import OUTPUT, Invocation, shared
+from etcdpilot.console.selecting.tab_completion import complete_codes
 
 CODE = re.compile(r"\[?[A-Za-z]+-?\d+\]?")
 PATH = re.compile(r"-|[^\s:=]*[./][^\s:]*|[^:\n]*\.(?:log|txt|gz)")

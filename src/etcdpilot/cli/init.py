@@ -5,7 +5,7 @@ from typing import Any
 import click
 
 from etcdpilot.console.advice import warn
-from etcdpilot.console.selecting.options import SSH_LOGIN, etcd_image_option
+from etcdpilot.console.selecting.shared_options import SSH_LOGIN, etcd_image_option
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import SpecError
 from etcdpilot.model.etcd.versions import Version

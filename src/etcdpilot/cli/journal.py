@@ -11,7 +11,7 @@ from etcdpilot.console.advice import warn
 from etcdpilot.console.selecting.invocation import FILE, OUTPUT, Invocation, shared
 from etcdpilot.console.text import clean, mark, wrapped
 from etcdpilot.model.units import time_text
-from etcdpilot.state.journal import ABOUT_STATE, JournalEntry
+from etcdpilot.state.step_journal import ABOUT_STATE, JournalEntry
 
 # The command, by the run.
 SINGLE_ENTRIES = {

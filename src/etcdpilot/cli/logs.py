@@ -12,9 +12,9 @@ from msgspec.structs import asdict
 
 from etcdpilot.console import documents
 from etcdpilot.console.groups import flag
-from etcdpilot.console.selecting.completion import complete_members
 from etcdpilot.console.selecting.endpoints import opened, print_note
 from etcdpilot.console.selecting.invocation import ENDPOINTS, FILE, OUTPUT, Invocation, shared
+from etcdpilot.console.selecting.tab_completion import complete_members
 from etcdpilot.model.moments import moment_of
 from etcdpilot.model.sentences import clean
 
@@ -51,17 +51,17 @@ def logs(
 
     With --host or --pods, MEMBER may also be its host or its pod.
     """
-    from etcdpilot.workflows.doctor import logs as workflow
+    from etcdpilot.workflows.doctor import member_logs
 
     if follow and previous:
         raise click.UsageError("--previous cannot be followed: that container has exited.")
     start = parse_time(since) if since else None
     entries = last or (MOST_ENTRIES if start else 100)
-    is_recent = workflow.entries_since(start)
+    is_recent = member_logs.entries_since(start)
     chosen = call.choose_cluster()
 
     async def show_end(reader: LogReader) -> None:
-        log = await workflow.tail_of(reader, member, entries, previous=previous)
+        log = await member_logs.tail_of(reader, member, entries, previous=previous)
         is_read = bool(log.lines)
         log = replace(log, lines=tuple(filter(is_recent, log.lines)))
         if call.wants_json:
@@ -74,10 +74,10 @@ def logs(
     async def show() -> None:
         """Ask no etcd: logs matter most when none answers."""
         async with opened(chosen.without_login(), needs_members=False) as context:
-            reader = workflow.reader_of(context, member)
+            reader = member_logs.reader_of(context, member)
             if not follow:
                 return await show_end(reader)
-            async for line in workflow.follow(reader, entries):
+            async for line in member_logs.follow(reader, entries):
                 if is_recent(line):
                     click.echo(documents.line(line) if call.wants_json else text_of(line, raw=raw))
 

@@ -219,7 +219,7 @@ main.params += conventions.COMMON_OPTIONS
 def conclude(ctx: click.Context, result: object, /, **options: object) -> object:
     """Print a dry run. A change that leaves the cluster unhealthy never exits with 0."""
     if "dry run" in ctx.obj:
-        from etcdpilot.console.changing.changes import show_dry_run
+        from etcdpilot.console.changing.terminal_changes import show_dry_run
 
         show_dry_run(*ctx.obj.pop("dry run"))
     if ctx.obj["unhealthy"] is not None:
@@ -234,9 +234,9 @@ def show_route(line: str) -> None:
 
 
 def show_progress(progress: DownloadProgress | None) -> None:
-    if progress is None and "etcdpilot.console.changing.progress" not in sys.modules:
+    if progress is None and "etcdpilot.console.changing.progress_bars" not in sys.modules:
         return  # nothing was shown
-    from etcdpilot.console.changing.progress import DISPLAY
+    from etcdpilot.console.changing.progress_bars import DISPLAY
 
     DISPLAY(progress)
 
@@ -275,14 +275,14 @@ def run_command() -> int:
     except KeyboardInterrupt, Abort:
         code = end_interrupted(call)
     except ClickException as error:
-        from etcdpilot.console.errors import show_in_json
+        from etcdpilot.console.error_output import show_in_json
 
         error.show()
         code = show_in_json(error.format_message(), 2)
     except BrokenPipeError:
         code = PIPE_CLOSED
     except EtcdpilotError as error:
-        from etcdpilot.console.errors import add_next_step, show
+        from etcdpilot.console.error_output import add_next_step, show
 
         add_next_step(error, call)
         show(error, call)
@@ -292,7 +292,7 @@ def run_command() -> int:
             return end_interrupted(call)
         if not isinstance(error, Exception):
             raise
-        from etcdpilot.console.errors import show, unforeseen
+        from etcdpilot.console.error_output import show, unforeseen
 
         text = unforeseen(error)
         show(text, call)
@@ -301,7 +301,7 @@ def run_command() -> int:
 
 
 def end_interrupted(call: dict[str, object]) -> int:
-    from etcdpilot.console.errors import show, show_in_json
+    from etcdpilot.console.error_output import show, show_in_json
 
     if isinstance(error := call.get(conventions.TIMED_OUT), EtcdpilotError):
         show(error, call)

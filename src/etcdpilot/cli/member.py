@@ -12,12 +12,11 @@ import click
 
 from etcdpilot.console import documents
 from etcdpilot.console.advice import say
-from etcdpilot.console.changing.changes import change_cluster, confirm_removals, maintain
 from etcdpilot.console.changing.dialog import Terminal, confirm_steps
+from etcdpilot.console.changing.terminal_changes import change_cluster, confirm_removals, maintain
 from etcdpilot.console.groups import Verbs
-from etcdpilot.console.results import external_members as texts
+from etcdpilot.console.results import external_member_output
 from etcdpilot.console.selecting.cluster_queries import look_at_status
-from etcdpilot.console.selecting.completion import complete_members
 from etcdpilot.console.selecting.invocation import (
     CHANGES,
     DRY_RUN,
@@ -28,7 +27,8 @@ from etcdpilot.console.selecting.invocation import (
     Invocation,
     shared,
 )
-from etcdpilot.console.selecting.options import ALLOW_REDUCED_REDUNDANCY, TOOLS_IMAGE
+from etcdpilot.console.selecting.shared_options import ALLOW_REDUCED_REDUNDANCY, TOOLS_IMAGE
+from etcdpilot.console.selecting.tab_completion import complete_members
 from etcdpilot.console.text import columns
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import Refused
@@ -93,13 +93,13 @@ def add(call: Invocation, name: str, host: str | None, wait_for_dns: float, **op
     HOST is a name, an address, or a peer URL as etcdctl takes it. If etcdpilot does not manage the
     hosts, it prints what to start there. Start it, then run the same command again.
     """
-    from etcdpilot.workflows.commands import changes
-    from etcdpilot.workflows.members import membership
+    from etcdpilot.workflows.commands import command_changes
+    from etcdpilot.workflows.members import member_edits
 
     chosen = call.choose_cluster()
-    change = changes.member_add(chosen, name, host, **options)
+    change = command_changes.member_add(chosen, name, host, **options)
     if chosen.owns_configuration:
-        name, host, port = membership.newcomer(chosen.wanted, name, host)
+        name, host, port = member_edits.newcomer(chosen.wanted, name, host)
         client_port, peer_port = options["client_port"], options["peer_port"] or port
         if isinstance(chosen.wanted.bootstrap, Discovery):
             click.echo(
@@ -107,9 +107,9 @@ def add(call: Invocation, name: str, host: str | None, wait_for_dns: float, **op
                 err=True,
             )
         if isinstance(chosen.wanted.bootstrap, Dns):
-            grown = membership.cluster_with(chosen, name, host, client_port, peer_port)
+            grown = member_edits.cluster_with(chosen, name, host, client_port, peer_port)
             ask_for_dns_records(chosen, grown, name, 0 if call.dry_run else wait_for_dns)
-    change_members(call, chosen, change, partial(texts.added_text, name))
+    change_members(call, chosen, change, partial(external_member_output.added_text, name))
 
 
 def ask_for_dns_records(chosen: Cluster, grown: ClusterSpec, name: str, seconds: float) -> None:
@@ -120,7 +120,7 @@ def ask_for_dns_records(chosen: Cluster, grown: ClusterSpec, name: str, seconds:
     record.
     """
     from etcdpilot.rendering import dns_records
-    from etcdpilot.workflows.doctor.dns import domain_of, wait_for
+    from etcdpilot.workflows.doctor.dns_check import domain_of, wait_for
 
     domain = domain_of(grown, None)
     alone = copy.replace(grown, members=(grown.member(name),))
@@ -140,17 +140,17 @@ def remove(call: Invocation, name: str) -> None:
 
     NAME may also be the ID of the member.
     """
-    from etcdpilot.workflows.commands import changes
-    from etcdpilot.workflows.members import membership
+    from etcdpilot.workflows.commands import command_changes
+    from etcdpilot.workflows.members import member_edits
 
     chosen, name = choose_member(call, name)
-    change = changes.member_remove(chosen, name)
-    again = membership.adding_again(chosen.wanted, name) if chosen.owns_configuration else None
+    change = command_changes.member_remove(chosen, name)
+    again = member_edits.adding_again(chosen.wanted, name) if chosen.owns_configuration else None
     if chosen.wanted.abilities.follows_manager:
         maintain(call, chosen, change)
         say(chosen.wanted.manager.after_removal(name).checked())
         return
-    left_to_do = partial(texts.removed_text, name, manager=chosen.manager)
+    left_to_do = partial(external_member_output.removed_text, name, manager=chosen.manager)
     change_members(call, chosen, change, left_to_do, (name,))
     if again is not None and call.prints_text:
         say(Remedy("Its certificates had extra names. To add it again with them:", again))
@@ -175,18 +175,18 @@ def replace(
     HOST is the host of the replacement, if it is another machine. NAME may also be the ID of the
     member.
     """
-    from etcdpilot.workflows.commands import changes
+    from etcdpilot.workflows.commands import command_changes
 
     chosen, name = choose_member(call, name)
     if chosen.pods and chosen.manager.owns_members and not place:
-        from etcdpilot.console.repair.pod_replacement import replace_in_pods
+        from etcdpilot.console.repair.pod_replacement_output import replace_in_pods
 
         if replace_in_pods(call, chosen, name, tools_image):
             return
-    change = changes.member_replace(
+    change = command_changes.member_replace(
         chosen, name, place, allow_reduced_redundancy=reduced_redundancy
     )
-    change_members(call, chosen, change, partial(texts.replaced_text, name))
+    change_members(call, chosen, change, partial(external_member_output.replaced_text, name))
 
 
 @member.command()
@@ -199,20 +199,25 @@ def update(call: Invocation, name: str, place: str) -> None:
 
     NAME may also be the ID of the member. HOST may also be a peer URL, as for etcdctl.
     """
-    from etcdpilot.workflows.commands import changes
+    from etcdpilot.workflows.commands import command_changes
 
     chosen, name = choose_member(call, name)
-    change = changes.member_update(chosen, name, place)
-    change_members(call, chosen, change, partial(texts.moved_text, name))
+    change = command_changes.member_update(chosen, name, place)
+    change_members(call, chosen, change, partial(external_member_output.moved_text, name))
 
 
 @member.command()
 @shared(FILE, ENDPOINTS, CHANGES)
 def promote(call: Invocation) -> None:
     """Finish an interrupted `member add`: promote the learners once they have caught up."""
-    from etcdpilot.workflows.commands import changes
+    from etcdpilot.workflows.commands import command_changes
 
-    change_members(call, call.choose_cluster(), changes.member_promote(), texts.promoted_text)
+    change_members(
+        call,
+        call.choose_cluster(),
+        command_changes.member_promote(),
+        external_member_output.promoted_text,
+    )
 
 
 @member.command("move-leader")
@@ -222,10 +227,10 @@ def move_leader(call: Invocation, name: str | None) -> None:
     """Transfer the leadership to NAME, or else to any other voter. Does not edit the cluster
     file."""
     from etcdpilot.workflows.change.execute import execute
-    from etcdpilot.workflows.commands import changes
+    from etcdpilot.workflows.commands import command_changes
 
     terminal = Terminal(confirm_steps(yes=True), call.format, f"{name} is the leader already.")
-    asyncio.run(execute(call.choose_cluster(), changes.member_move_leader(name), terminal))
+    asyncio.run(execute(call.choose_cluster(), command_changes.member_move_leader(name), terminal))
 
 
 @member.command()
@@ -234,10 +239,10 @@ def move_leader(call: Invocation, name: str | None) -> None:
 def stop(call: Invocation, name: str) -> None:
     """Stop a member for maintenance, unless the quorum needs it. A leader hands over first. It
     stays down until `member start`, even after a reboot."""
-    from etcdpilot.workflows.commands import changes
+    from etcdpilot.workflows.commands import command_changes
 
     cluster = managed_cluster(call, "member stop")
-    maintain(call, cluster, changes.member_stop(name), f"{name} is stopped already.")
+    maintain(call, cluster, command_changes.member_stop(name), f"{name} is stopped already.")
     if call.prints_text:
         say(Remedy(f"{name} stays down until you run:", Command("member start {}", name)))
 
@@ -249,9 +254,9 @@ def stop(call: Invocation, name: str) -> None:
 @shared(FILE, ENDPOINTS, CHANGES)
 def start(call: Invocation, names: tuple[str, ...]) -> None:
     """Start a stopped member, and wait until it has caught up."""
-    from etcdpilot.workflows.commands import changes
+    from etcdpilot.workflows.commands import command_changes
 
-    maintain(call, managed_cluster(call, "member start"), changes.member_start(*names))
+    maintain(call, managed_cluster(call, "member start"), command_changes.member_start(*names))
 
 
 def managed_cluster(call: Invocation, command: str) -> Cluster:
@@ -266,7 +271,7 @@ def managed_cluster(call: Invocation, command: str) -> Cluster:
 
 def choose_member(call: Invocation, name: str) -> tuple[Cluster, str]:
     """The cluster, and the name of the member, which the user may have given by its ID."""
-    from etcdpilot.workflows.members.membership import name_of
+    from etcdpilot.workflows.members.member_edits import name_of
 
     chosen = call.choose_cluster()
     require_records(chosen, UNKNOWN)
@@ -291,5 +296,5 @@ def change_members(
     if outcome.status and (text := left_to_do(outcome.status, outcome.steps)):
         say(text)
     if outcome.status and not call.prints_text:
-        for event in texts.start_documents(outcome.status):
+        for event in external_member_output.start_documents(outcome.status):
             click.echo(documents.line(event))

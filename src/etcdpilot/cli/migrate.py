@@ -9,8 +9,8 @@ from typing import TYPE_CHECKING, Any
 import click
 
 from etcdpilot.console.advice import say
-from etcdpilot.console.changing.changes import change_cluster
 from etcdpilot.console.changing.dialog import confirm, confirm_steps, wait_for_answer
+from etcdpilot.console.changing.terminal_changes import change_cluster
 from etcdpilot.console.groups import flag
 from etcdpilot.console.selecting.cluster_selection import (
     NoClusterFile,
@@ -18,7 +18,7 @@ from etcdpilot.console.selecting.cluster_selection import (
     select_cluster,
 )
 from etcdpilot.console.selecting.invocation import CHANGES, FILE, Invocation, checked_pods, shared
-from etcdpilot.console.selecting.options import ca_key_option, etcd_image_option
+from etcdpilot.console.selecting.shared_options import ca_key_option, etcd_image_option
 from etcdpilot.files.atomic_writes import write_private
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import SpecError
@@ -113,13 +113,13 @@ def migrate(
         return
     if not to:
         raise click.UsageError("Missing option '--to'. For a StatefulSet, use --pods.")
-    from etcdpilot.workflows.members import migrate as workflow
+    from etcdpilot.workflows.members import move_to_hosts
     from etcdpilot.workflows.members.adoption_options import AdoptionOptions
 
     asked = AdoptionOptions(source, name, to_leave=True, **options)
     chosen = selected(call.file, call.state, asked)
-    leaves_kubeadm = workflow.leaves_kubeadm(chosen.wanted, chosen.state, to)
-    change = workflow.migration(to, None if call.yes else wait_for_clients)
+    leaves_kubeadm = move_to_hosts.leaves_kubeadm(chosen.wanted, chosen.state, to)
+    change = move_to_hosts.migration(to, None if call.yes else wait_for_clients)
     change_cluster(call, chosen, change, confirm_steps(yes=call.yes))
     if leaves_kubeadm:
         say(KUBEADM, err=True)
@@ -152,7 +152,7 @@ def selected(file: str | None, state: str | None, asked: AdoptionOptions) -> Clu
     """The cluster of the cluster file, which is written first if only the old hosts are known."""
     from etcdpilot.console.advice import warn
     from etcdpilot.workflows.context.initial_retention import with_retention
-    from etcdpilot.workflows.members.adopt import describe
+    from etcdpilot.workflows.members.adopt_cluster import describe
 
     path = place_for_file(Path(file or "cluster.yaml"))
     if asked.hosts and not path.exists():

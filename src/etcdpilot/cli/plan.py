@@ -12,8 +12,8 @@ import click
 
 from etcdpilot.console import documents
 from etcdpilot.console.advice import shown
-from etcdpilot.console.changing import plans
-from etcdpilot.console.findings.status import quorum_text
+from etcdpilot.console.changing import plan_output
+from etcdpilot.console.findings.status_output import quorum_text
 from etcdpilot.console.groups import flag
 from etcdpilot.console.selecting.invocation import (
     DIFF,
@@ -23,7 +23,7 @@ from etcdpilot.console.selecting.invocation import (
     shared,
     wants_details,
 )
-from etcdpilot.console.selecting.options import ALLOW_REVERT, EMPTY
+from etcdpilot.console.selecting.shared_options import ALLOW_REVERT, EMPTY
 from etcdpilot.console.text import clean
 from etcdpilot.model.errors import EtcdpilotError
 from etcdpilot.model.plans.plans import FileChange, Plan
@@ -36,7 +36,7 @@ LONGEST_BLOCK = 12_000
 def text_of(found: Plan, call: Invocation) -> str:
     if call.wants_json:
         return documents.dump(documents.plan_document(found))
-    shown = plan_markdown if call.wants_markdown else plans.plan_text
+    shown = plan_markdown if call.wants_markdown else plan_output.plan_text
     return shown(found, details=wants_details())
 
 
@@ -53,7 +53,7 @@ def text_of(found: Plan, call: Invocation) -> str:
 def plan(call: Invocation, exit_code: bool, out: str | None, revert: bool, empty: bool) -> None:
     """Show each step of `apply`, and the new quorum if a step changes it. Changes nothing on the
     hosts."""
-    from etcdpilot.workflows.commands.changes import waived
+    from etcdpilot.workflows.commands.command_changes import waived
     from etcdpilot.workflows.plan_files import digests_of_files, make_plan, save_plan
 
     with errors_in_markdown() if call.wants_markdown else nullcontext():
@@ -65,7 +65,7 @@ def plan(call: Invocation, exit_code: bool, out: str | None, revert: bool, empty
         if out is not None:
             save_plan(Path(out), found, files)
     if found.refusals:
-        found = replace(found, refusals=plans.advised_refusals(found))
+        found = replace(found, refusals=plan_output.advised_refusals(found))
     click.echo(text_of(found, call))
     sys.exit(3 if found.refusals else 1 if exit_code and not found.changes_nothing else 0)
 
@@ -80,16 +80,16 @@ def plan_markdown(plan: Plan, *, details: bool = False) -> str:
     """The name of a cluster has no backticks."""
     parts = [f"### Plan for the etcd cluster `{plan.cluster}`: {outcome_of(plan)}"]
     if plan.refusals:
-        parts += ["**`apply` would be refused:**", block(plans.refusals_lines(plan.refusals))]
+        parts += ["**`apply` would be refused:**", block(plan_output.refusals_lines(plan.refusals))]
     if plan.warnings:
-        parts += ["**Warnings:**", block(plans.warning_lines(plan))]
+        parts += ["**Warnings:**", block(plan_output.warning_lines(plan))]
     if plan.changes_nothing:
-        parts.append(block([plans.nothing_text(plan)]))
-    if options := plans.option_changes(plan.changes):
+        parts.append(block([plan_output.nothing_text(plan)]))
+    if options := plan_output.option_changes(plan.changes):
         parts += ["**Options of etcd:**", block(options)]
     if plan.steps:
         now = [f"now {quorum_text(plan.start.quorum)}"] if plan.start.states else []
-        parts += ["**Steps:**", block([*now, *plans.step_lines(plan, details=details)])]
+        parts += ["**Steps:**", block([*now, *plan_output.step_lines(plan, details=details)])]
     if changed := [each for each in plan.changes if each.what != "new"]:
         room = LONGEST - sum(map(len, parts))
         differences = block((line for each in changed for line in diff_lines(each)), "diff", room)

@@ -9,9 +9,9 @@ from typing import TYPE_CHECKING
 import click
 
 from etcdpilot.console.groups import flag
-from etcdpilot.console.recovery.restores import DETAILS, LOST, WITHOUT_AUTH
+from etcdpilot.console.recovery.restore_dialog import DETAILS, LOST, WITHOUT_AUTH
 from etcdpilot.console.selecting import invocation
-from etcdpilot.console.selecting.options import TOOLS_IMAGE
+from etcdpilot.console.selecting.shared_options import TOOLS_IMAGE
 from etcdpilot.model.code_names import OPTION_NOT_HONOURED
 from etcdpilot.model.errors import EtcdpilotError, Refused
 
@@ -27,7 +27,7 @@ PATH = click.Path(exists=True, resolve_path=True)
 
 def file_or_kept_copy(ctx: click.Context, option: click.Parameter, word: str | None) -> str | None:
     """Check the value of --backup: a path must exist, unless it names a kept copy."""
-    from etcdpilot.console.recovery.backup_stores import is_on_member
+    from etcdpilot.console.recovery.store_selection import is_on_member
 
     return word if word is None or is_on_member(word) else str(PATH.convert(word, option, ctx))
 
@@ -82,7 +82,7 @@ def repair(
     host, one of several histories, or a guess: these have their own options. Exits with 1 if a
     fault is left, and with 3 if an answer is missing."""
     began = time.monotonic()  # on a busy disk, these imports take seconds
-    from etcdpilot.console.repair.screen import RepairScreen
+    from etcdpilot.console.repair.repair_screen import RepairScreen
     from etcdpilot.console.repair.terminal import RepairTerminal
     from etcdpilot.libs.request_log import is_tracing
     from etcdpilot.workflows.context.kept_copies import names_kept_copy

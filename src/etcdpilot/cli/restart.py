@@ -2,9 +2,9 @@
 
 import click
 
-from etcdpilot.console.changing.changes import maintain
-from etcdpilot.console.selecting.completion import complete_members
+from etcdpilot.console.changing.terminal_changes import maintain
 from etcdpilot.console.selecting.invocation import CHANGES, FILE, Invocation, shared
+from etcdpilot.console.selecting.tab_completion import complete_members
 from etcdpilot.model.advice import Command, Remedy
 
 
@@ -23,11 +23,11 @@ def restart(call: Invocation, members: tuple[str, ...], names: tuple[str, ...]) 
     """Restart these members or all, one at a time. The leader restarts last, after it has handed
     over the leadership. Does not edit the cluster file."""
     from etcdpilot.model.steps.steps import RestartMember
-    from etcdpilot.workflows.commands import changes
+    from etcdpilot.workflows.commands import command_changes
     from etcdpilot.workflows.context.time_limit import TimedOut
 
     chosen = call.select_cluster()
-    change = changes.restart(member=(*members, *names))
+    change = command_changes.restart(member=(*members, *names))
     try:
         maintain(call, chosen, change)
     except TimedOut as error:  # the same command would begin again with the first member

@@ -3,17 +3,21 @@
 import click
 
 from etcdpilot.console.groups import flag, spelling_of
-from etcdpilot.console.recovery.backup_stores import with_keys, with_store
-from etcdpilot.console.recovery.moments import IGNORE_HASH, at_option, one_moment, revision_option
-from etcdpilot.console.recovery.restores import (
+from etcdpilot.console.recovery.moment_options import (
+    IGNORE_HASH,
+    at_option,
+    one_moment,
+    revision_option,
+)
+from etcdpilot.console.recovery.restore_dialog import (
     CONFIRMED,
     DETAILS,
     KEEP_REVISIONS,
     LOST,
     WITHOUT_AUTH,
 )
-from etcdpilot.console.recovery.state_copies import TRUST_STATE_COPY
-from etcdpilot.console.selecting.completion import complete_backups
+from etcdpilot.console.recovery.state_copy_questions import TRUST_STATE_COPY
+from etcdpilot.console.recovery.store_selection import with_keys, with_store
 from etcdpilot.console.selecting.endpoints import ClusterOptions
 from etcdpilot.console.selecting.invocation import (
     DIFF,
@@ -24,7 +28,8 @@ from etcdpilot.console.selecting.invocation import (
     Invocation,
     shared,
 )
-from etcdpilot.console.selecting.options import MEANT, TOOLS_IMAGE
+from etcdpilot.console.selecting.shared_options import MEANT, TOOLS_IMAGE
+from etcdpilot.console.selecting.tab_completion import complete_backups
 from etcdpilot.model.moments import PastMoment
 
 # These are about the cluster file, its state directory or its record of a restore.

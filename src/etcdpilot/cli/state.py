@@ -12,13 +12,18 @@ from etcdpilot.console.advice import say, shown
 from etcdpilot.console.changing.dialog import confirm
 from etcdpilot.console.documents import fields_of
 from etcdpilot.console.groups import Verbs, flag
-from etcdpilot.console.recovery.backup_stores import find_where, with_lineage, with_store
-from etcdpilot.console.recovery.state_copies import TRUST_STATE_COPY, believes, passphrase
+from etcdpilot.console.recovery.state_copy_questions import TRUST_STATE_COPY, believes, passphrase
+from etcdpilot.console.recovery.store_selection import find_where, with_lineage, with_store
 from etcdpilot.console.selecting.invocation import DRY_RUN, FILE, OUTPUT, YES, Invocation, shared
 from etcdpilot.console.text import clean, columns
 from etcdpilot.model.advice import Advice, Command, Remedy
-from etcdpilot.model.reports.shared_state import RevertPlan, SharedFrom, SharingPlan, StateVersion
-from etcdpilot.model.spec.shared_state import KEYS_VARIABLE
+from etcdpilot.model.reports.shared_state_results import (
+    RevertPlan,
+    SharedFrom,
+    SharingPlan,
+    StateVersion,
+)
+from etcdpilot.model.spec.shared_state_settings import KEYS_VARIABLE
 from etcdpilot.model.units import plural, time_text
 from etcdpilot.workflows.context.cluster import Cluster
 from etcdpilot.workflows.context.dry_run import end_if_dry

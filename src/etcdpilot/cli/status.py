@@ -7,7 +7,7 @@ import sys
 import click
 
 from etcdpilot.console.advice import say
-from etcdpilot.console.findings import status as looks
+from etcdpilot.console.findings import status_output
 from etcdpilot.console.selecting.cluster_queries import judge_status, run_check
 from etcdpilot.console.selecting.invocation import (
     ENDPOINTS,
@@ -35,7 +35,7 @@ def status(call: Invocation) -> None:
         """Only once. A diagnosis can take some seconds, and nobody shall wait for it."""
         nonlocal is_shown
         if not call.wants_json and not is_shown:
-            say(looks.members_text(found))
+            say(status_output.members_text(found))
         is_shown = True
 
     found = run_check(judge_status(chosen, show_members))
@@ -50,16 +50,16 @@ def status(call: Invocation) -> None:
 
 
 def say_what_to_do(found: Status, chosen: Cluster) -> None:
-    from etcdpilot.workflows.doctor.records import rotation_to_finish
+    from etcdpilot.workflows.doctor.record_probes import rotation_to_finish
 
-    reminders: Advice = looks.reminders_text(found)
+    reminders: Advice = status_output.reminders_text(found)
     if is_without_state(found, chosen):
         from etcdpilot.workflows.context.missing_files import missing_state_text
 
         inputs = found.diagnosis.inputs if found.diagnosis else None
         is_next_step = inputs is not None and bool(inputs.observed.reachable)
         reminders = "" if is_next_step else missing_state_text(chosen)
-    for text in filter(None, (looks.findings_text(found), reminders)):
+    for text in filter(None, (status_output.findings_text(found), reminders)):
         say(text)
     if chosen.owns_configuration and (rotation := rotation_to_finish(chosen.state)):
         say("! " + rotation.reminder)

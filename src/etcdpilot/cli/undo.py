@@ -19,18 +19,18 @@ from etcdpilot.console.groups import (
     flag,
     run_in_place,
 )
-from etcdpilot.console.recovery.backup_stores import decrypt_with, without_signature
-from etcdpilot.console.recovery.restores import DETAILS, LOST, WITHOUT_AUTH
+from etcdpilot.console.recovery.restore_dialog import DETAILS, LOST, WITHOUT_AUTH
+from etcdpilot.console.recovery.store_selection import decrypt_with, without_signature
 from etcdpilot.console.selecting import invocation
 from etcdpilot.console.selecting.endpoints import ClusterOptions
-from etcdpilot.console.selecting.options import MEANT, TOOLS_IMAGE
+from etcdpilot.console.selecting.shared_options import MEANT, TOOLS_IMAGE
 from etcdpilot.console.text import clean, wrapped
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.code_names import CONFIRMATION_MISSING, NO_WAY_BACK
 from etcdpilot.model.errors import Refused
 
 if TYPE_CHECKING:
-    from etcdpilot.console.recovery.undo_events import History
+    from etcdpilot.console.recovery.undo_event_output import History
     from etcdpilot.model.reports.undo_events import UndoEvent
 
 FOLDER = click.Path(exists=True, file_okay=False, resolve_path=True)
@@ -82,7 +82,11 @@ def undo(
     undone. Selects the cluster as `repair` does.
     """
     from etcdpilot.console.recovery.undo_choice import copy_to_go_back_to, event_named
-    from etcdpilot.console.recovery.undo_events import history_document, history_of, history_text
+    from etcdpilot.console.recovery.undo_event_output import (
+        history_document,
+        history_of,
+        history_text,
+    )
 
     require_matching_options()
     # The endpoints beside --data-dir are those of the cluster that gets the missing keys.
@@ -171,7 +175,7 @@ def compare_with_others(
 
     The command that goes back then finds the chosen one fetched.
     """
-    from etcdpilot.console.recovery.backup_stores import Finder
+    from etcdpilot.console.recovery.store_selection import Finder
     from etcdpilot.console.recovery.undo_choice import compared_copy, rivals_of
     from etcdpilot.files.scratch import scratch_folder
 

@@ -11,17 +11,17 @@ from typing import TYPE_CHECKING, Any
 import click
 from msgspec import Struct
 
-from etcdpilot.clusterfile.local_cluster import LocalClusterOptions
+from etcdpilot.clusterfile.local_cluster_file import LocalClusterOptions
 from etcdpilot.console import documents
 from etcdpilot.console.advice import as_called
-from etcdpilot.console.changing import plans
-from etcdpilot.console.changing.changes import format_for
+from etcdpilot.console.changing import plan_output
 from etcdpilot.console.changing.dialog import Terminal, ignoring_closed_output
-from etcdpilot.console.findings import status
+from etcdpilot.console.changing.terminal_changes import format_for
+from etcdpilot.console.findings import status_output
 from etcdpilot.console.groups import flag
 from etcdpilot.console.selecting import cluster_selection
 from etcdpilot.console.selecting.invocation import DRY_RUN, FILE, OUTPUT, Format, Invocation, shared
-from etcdpilot.console.selecting.options import etcd_dir_option
+from etcdpilot.console.selecting.shared_options import etcd_dir_option
 from etcdpilot.files.user_files import folder_of
 from etcdpilot.hosts.local import refuse_sudo
 from etcdpilot.model.addresses import MemberUrl
@@ -173,18 +173,18 @@ def require_same_settings(chosen: Cluster, requested: UpOptions) -> None:
 
 def bring_up(chosen: Cluster, etcd_text: str, shown: Format) -> None:
     from etcdpilot.workflows.change.execute import execute
-    from etcdpilot.workflows.commands import changes
+    from etcdpilot.workflows.commands import command_changes
 
     if etcd_text and shown is Format.TEXT:
         click.echo(etcd_text)
     # Starting what is stopped needs no confirmation; nothing else is done.
     terminal = StartTerminal(lambda context, plan: None, shown)
-    outcome = asyncio.run(execute(chosen, changes.up(), terminal))
+    outcome = asyncio.run(execute(chosen, command_changes.up(), terminal))
     assert outcome.status is not None
     if shown is Format.NOTHING:
         click.echo(documents.dump(documents.status_document(outcome.status)))
     elif shown is Format.TEXT:
-        click.echo(status.status_text(outcome.status))
+        click.echo(status_output.status_text(outcome.status))
         click.echo(what_next(chosen, outcome))
     if not outcome.status.healthy:
         raise SystemExit(1)
@@ -196,13 +196,13 @@ class StartTerminal(Terminal):
     def show_plan(self, plan: Plan) -> None:
         if self.format is Format.TEXT:
             with ignoring_closed_output():
-                for line in plans.warning_lines(plan):
+                for line in plan_output.warning_lines(plan):
                     click.echo(line)
 
 
 def with_next_step(refusal: Refusal) -> Refusal:
     """Give a refusal one piece of advice: `repair`, in place of the commands that it would run."""
-    from etcdpilot.console.errors import add_next_step
+    from etcdpilot.console.error_output import add_next_step
     from etcdpilot.model.next_step import is_by_hand, next_action
 
     error = refusal.error
@@ -214,7 +214,7 @@ def with_next_step(refusal: Refusal) -> Refusal:
 
 def what_next(chosen: Cluster, outcome: ChangeOutcome) -> str:
     if outcome.remaining is not None and outcome.remaining.refusals:
-        return "\n".join(plans.refusal_lines(with_next_step(outcome.remaining.refusals[0])))
+        return "\n".join(plan_output.refusal_lines(with_next_step(outcome.remaining.refusals[0])))
     if outcome.leaves_edits or (outcome.remaining is not None and outcome.remaining.steps):
         return f"The cluster file contains more changes. To see them and carry them out:  {as_called(Command('apply'))}"
     if outcome.status is not None and outcome.status.stopped:
@@ -226,4 +226,4 @@ def what_next(chosen: Cluster, outcome: ChangeOutcome) -> str:
         )
     if not outcome.steps:
         return f"Nothing to do: {chosen.wanted.name} is up and unchanged."
-    return plans.first_commands(chosen.wanted)
+    return plan_output.first_commands(chosen.wanted)

@@ -6,7 +6,7 @@ from typing import Any
 
 import click
 
-from etcdpilot.console.changing.changes import change_cluster, confirm_removals
+from etcdpilot.console.changing.terminal_changes import change_cluster, confirm_removals
 from etcdpilot.console.groups import flag
 from etcdpilot.console.selecting.invocation import CHANGES, FILE, Invocation, shared
 from etcdpilot.model.etcd.versions import Version
@@ -40,13 +40,13 @@ def upgrade(call: Invocation, version: str, drop_v2: bool, **options: Any) -> No
     between, they are installed first, each with its own plan. The v2 API stays on up to 3.5. If it
     has keys, the upgrade stops there, and says how to move them.
     """
-    from etcdpilot.workflows.commands import changes
+    from etcdpilot.workflows.commands import command_changes
 
     if options["v2_export"] and not drop_v2:
         raise click.UsageError("--v2-export needs --drop-v2.")
     cluster = call.select_cluster()
     show = partial(announce_way, call, cluster.wanted, drop_v2=drop_v2)
-    change = changes.upgrade(cluster, version, drop_v2=drop_v2, show=show, **options)
+    change = command_changes.upgrade(cluster, version, drop_v2=drop_v2, show=show, **options)
     change_cluster(call, cluster, change, confirm_removals((), yes=call.yes))
 
 
@@ -54,7 +54,7 @@ def announce_way(
     call: Invocation, wanted: ClusterSpec, way: Sequence[Version], *, drop_v2: bool
 ) -> None:
     """Name the releases in between, if there are any."""
-    from etcdpilot.workflows.members.upgrade import passes_end_of_v2
+    from etcdpilot.workflows.members.release_change import passes_end_of_v2
 
     later = [str(each) for each in way if each != wanted.version]
     if len(later) < 2 or not call.prints_text:

@@ -4,8 +4,14 @@ from typing import Any
 
 import yaml
 
-from etcdpilot.clusterfile.adopted import login_of, nested, shared_login, split, urls_of
-from etcdpilot.clusterfile.kubeadm import TLS_DIRECTORY
+from etcdpilot.clusterfile.adopted_cluster_file import (
+    login_of,
+    nested,
+    shared_login,
+    split,
+    urls_of,
+)
+from etcdpilot.clusterfile.kubeadm_file import TLS_DIRECTORY
 from etcdpilot.clusterfile.write import SCHEMA_LINE
 from etcdpilot.model.advice import Command, Remedy, mention
 from etcdpilot.model.errors import Refused

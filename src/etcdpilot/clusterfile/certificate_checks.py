@@ -6,8 +6,8 @@ from msgspec.structs import asdict
 
 from etcdpilot.clusterfile import schema
 from etcdpilot.clusterfile.draft import ClusterDraft
-from etcdpilot.clusterfile.report import Path, Report
-from etcdpilot.clusterfile.signers import SignerSection
+from etcdpilot.clusterfile.file_problems import Path, Report
+from etcdpilot.clusterfile.signer_section import SignerSection
 from etcdpilot.model.advice import mention
 
 TLS: Path = ("tls",)

@@ -6,9 +6,9 @@ from contextlib import suppress
 
 import yaml
 
-from etcdpilot.clusterfile import options as option_checks
+from etcdpilot.clusterfile import option_checks
 from etcdpilot.clusterfile.load import load
-from etcdpilot.clusterfile.options import why_option_is_owned
+from etcdpilot.clusterfile.option_checks import why_option_is_owned
 from etcdpilot.clusterfile.write import SCHEMA_LINE
 from etcdpilot.kube.interface import KubeObject
 from etcdpilot.kube.objects import items, part

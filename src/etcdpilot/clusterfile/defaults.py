@@ -4,15 +4,15 @@ from copy import replace
 from datetime import timedelta
 
 from etcdpilot.clusterfile import schema
-from etcdpilot.clusterfile.auth import fill_auth
-from etcdpilot.clusterfile.backup_stores import StateSection, StoreAddressSection, StoreSection
-from etcdpilot.clusterfile.consumers import fill_consumers
+from etcdpilot.clusterfile.auth_section import fill_auth
+from etcdpilot.clusterfile.consumers_section import fill_consumers
 from etcdpilot.clusterfile.draft import ClusterDraft
-from etcdpilot.clusterfile.kubeadm import with_kubeadm_defaults
+from etcdpilot.clusterfile.kubeadm_file import with_kubeadm_defaults
 from etcdpilot.clusterfile.pod_members import use_pods
 from etcdpilot.clusterfile.sections import absolute_path, fill_ssh
-from etcdpilot.clusterfile.signers import fill_signer
-from etcdpilot.clusterfile.upkeep import fill_upkeep
+from etcdpilot.clusterfile.signer_section import fill_signer
+from etcdpilot.clusterfile.store_keys import StateSection, StoreAddressSection, StoreSection
+from etcdpilot.clusterfile.upkeep_section import fill_upkeep
 from etcdpilot.libs.identifiers import plain_hex
 from etcdpilot.libs.snapshot.values import RetentionPolicy
 from etcdpilot.model.addresses import bracketed, is_address
@@ -45,14 +45,15 @@ from etcdpilot.model.spec.cluster import (
     Wheel,
 )
 from etcdpilot.model.spec.issuers import GivenFiles, requested_files
-from etcdpilot.model.spec.shared_state import SharedStateSpec
-from etcdpilot.model.state.retention import with_member_retention
+from etcdpilot.model.spec.shared_state_settings import SharedStateSpec
+from etcdpilot.model.state.retention_settings import with_member_retention
 
 DISTINGUISHED = ("C", "ST", "L", "O", "OU")
 
 
 def fill(file: schema.ClusterFile, folder: str) -> ClusterDraft:
-    """Add the defaults, except etcd's options, which `options.py` adds. `folder` is absolute."""
+    """Add the defaults, except etcd's options, which `option_checks.py` adds. `folder` is
+    absolute."""
     file = with_kubeadm_defaults(file)
     hosts = file.hosts or schema.HostsSection()
     etcd = file.etcd or schema.EtcdSection()

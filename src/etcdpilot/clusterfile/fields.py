@@ -347,7 +347,7 @@ def store(text: str) -> str:
 
 
 def recipient(text: str) -> str:
-    from etcdpilot.libs.envelope.keys import plain_recipient
+    from etcdpilot.libs.envelope.age_keys import plain_recipient
 
     if is_secret(text):
         raise ValueError("this is a private key; write its public key, and keep this one secret")
@@ -355,7 +355,7 @@ def recipient(text: str) -> str:
 
 
 def signer(text: str) -> str:
-    from etcdpilot.libs.envelope.keys import require_one_key
+    from etcdpilot.libs.envelope.age_keys import require_one_key
     from etcdpilot.libs.envelope.signatures import plain_signer
 
     require_one_key(text)

@@ -1,5 +1,5 @@
 """Loads a cluster file, or reports all its problems with their lines. This is slow,
-so `cache.py` keeps the result."""
+so `checked_file_cache.py` keeps the result."""
 
 import copy
 from collections.abc import Iterable, Mapping
@@ -9,16 +9,16 @@ from typing import Any
 
 from pydantic import ValidationError
 
-from etcdpilot.clusterfile.checks import check
+from etcdpilot.clusterfile.cross_checks import check
 from etcdpilot.clusterfile.defaults import cluster_spec, fill
 from etcdpilot.clusterfile.draft import ClusterDraft
-from etcdpilot.clusterfile.external import check_external, external_spec, is_external
+from etcdpilot.clusterfile.external_file import check_external, external_spec, is_external
+from etcdpilot.clusterfile.file_problems import Path, Report, path_text
 from etcdpilot.clusterfile.loaded import Loaded
-from etcdpilot.clusterfile.messages import explain_errors
-from etcdpilot.clusterfile.options import fill_options
+from etcdpilot.clusterfile.option_checks import fill_options
 from etcdpilot.clusterfile.pods import with_counted_members
-from etcdpilot.clusterfile.report import Path, Report, path_text
 from etcdpilot.clusterfile.schema import ClusterFile
+from etcdpilot.clusterfile.validation_messages import explain_errors
 from etcdpilot.clusterfile.yamltree import Mark, NotYaml, YamlTree, read_tree
 from etcdpilot.model.advice import Command
 from etcdpilot.model.errors import Problem, SpecError

@@ -6,7 +6,7 @@ from msgspec.structs import asdict
 
 from etcdpilot.clusterfile import schema
 from etcdpilot.clusterfile.draft import ClusterDraft
-from etcdpilot.clusterfile.report import Path, Report
+from etcdpilot.clusterfile.file_problems import Path, Report
 from etcdpilot.model.addresses import MemberUrl, is_address
 from etcdpilot.model.etcd.peer_urls import EVERY_ADDRESS
 from etcdpilot.model.spec.cluster import UNREAD_ADDRESS, HostKind, MemberSpec

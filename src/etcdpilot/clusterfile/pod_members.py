@@ -5,10 +5,10 @@ from collections.abc import Iterator
 from copy import replace
 
 from etcdpilot.clusterfile import schema
-from etcdpilot.clusterfile.consumers import give_secrets
+from etcdpilot.clusterfile.consumers_section import give_secrets
 from etcdpilot.clusterfile.draft import ClusterDraft
+from etcdpilot.clusterfile.file_problems import Path, Report
 from etcdpilot.clusterfile.pods import DNS_LABEL, PodsSection, pods_spec
-from etcdpilot.clusterfile.report import Path, Report
 from etcdpilot.model.etcd.etcd_options import translated
 from etcdpilot.model.spec.cluster import MemberSpec
 from etcdpilot.model.spec.issuers import SECRET_COPIES, given_issuer, secret_files

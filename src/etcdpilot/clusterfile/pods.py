@@ -7,7 +7,7 @@ from pydantic import AfterValidator, Field, WithJsonSchema
 
 from etcdpilot.clusterfile import fields
 from etcdpilot.clusterfile.fields import matching
-from etcdpilot.clusterfile.report import Report
+from etcdpilot.clusterfile.file_problems import Report
 from etcdpilot.clusterfile.sections import (
     ANY_SCALAR,
     Flag,

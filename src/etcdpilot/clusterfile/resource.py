@@ -15,7 +15,7 @@ from urllib.parse import urlsplit
 
 import yaml
 
-from etcdpilot.clusterfile.report import Path, path_text
+from etcdpilot.clusterfile.file_problems import Path, path_text
 from etcdpilot.model.errors import Problem, SpecError
 from etcdpilot.model.etcd.releases import NEWEST
 from etcdpilot.model.spec.resources import MOST_MEMBERS, ResourceName

@@ -9,7 +9,7 @@ from typing import Any
 
 from pydantic import ValidationError
 
-from etcdpilot.clusterfile.report import Path
+from etcdpilot.clusterfile.file_problems import Path
 from etcdpilot.clusterfile.resource import ALLOWED, Keys
 from etcdpilot.clusterfile.schema import ClusterFile
 from etcdpilot.clusterfile.schema_document import without_null

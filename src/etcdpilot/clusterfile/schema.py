@@ -1,6 +1,6 @@
 """The sections and keys of a cluster file.
 
-`checks.py` has the checks that involve several values, and `defaults.py` the defaults. The
+`cross_checks.py` has the checks that involve several values, and `defaults.py` the defaults. The
 descriptions are also used in the JSON schema for editors, and in the reference.
 """
 
@@ -9,15 +9,8 @@ from typing import Annotated, ClassVar, Literal
 from pydantic import AfterValidator, BeforeValidator, Field, WithJsonSchema
 
 from etcdpilot.clusterfile import fields
-from etcdpilot.clusterfile.auth import AuthSection
-from etcdpilot.clusterfile.backup_stores import (
-    CopySection,
-    Recipients,
-    Signers,
-    StateSection,
-    StoreSection,
-)
-from etcdpilot.clusterfile.consumers import ConsumerSection
+from etcdpilot.clusterfile.auth_section import AuthSection
+from etcdpilot.clusterfile.consumers_section import ConsumerSection
 from etcdpilot.clusterfile.pods import PodsSection, SecretsSection
 from etcdpilot.clusterfile.sections import (
     ArchivePath,
@@ -57,10 +50,17 @@ from etcdpilot.clusterfile.sections import (
 )
 from etcdpilot.clusterfile.sections import SshSection as SshSection
 from etcdpilot.clusterfile.sections import hyphened as hyphened
-from etcdpilot.clusterfile.signers import SignerSection
-from etcdpilot.clusterfile.upkeep import UpkeepSection
+from etcdpilot.clusterfile.signer_section import SignerSection
+from etcdpilot.clusterfile.store_keys import (
+    CopySection,
+    Recipients,
+    Signers,
+    StateSection,
+    StoreSection,
+)
+from etcdpilot.clusterfile.upkeep_section import UpkeepSection
 from etcdpilot.model.spec.backups import plain_schedule
-from etcdpilot.model.spec.watch import parse_watch
+from etcdpilot.model.spec.rollout_watch_time import parse_watch
 
 AS_MAP = from_text(lambda digest: {"": digest})  # one for every version and architecture
 AS_CHOICE = from_text(lambda key: {key: "true"})  # `wheel` is short for `{wheel: true}`

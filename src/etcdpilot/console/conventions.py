@@ -88,7 +88,7 @@ def show_requests(ctx: click.Context, option: click.Parameter, is_wanted: bool) 
 def limit_time(ctx: click.Context, option: click.Parameter, text: str | None) -> None:
     if text is None or ctx.resilient_parsing:
         return
-    from etcdpilot.console.errors import show
+    from etcdpilot.console.error_output import show
     from etcdpilot.model.spec.backups import duration_of
     from etcdpilot.workflows.context.time_limit import TIME_LIMIT
 

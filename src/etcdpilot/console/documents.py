@@ -28,7 +28,7 @@ if TYPE_CHECKING:  # most commands that import this module need neither plans no
     from etcdpilot.model.reports.backups import Backups
     from etcdpilot.model.reports.health_answers import Health
     from etcdpilot.model.reports.status import MemberRow, Status
-    from etcdpilot.model.state.entrances import Entrance
+    from etcdpilot.model.state.indirect_endpoints import Entrance
     from etcdpilot.model.state.locks import RunningChange
     from etcdpilot.model.state.membership import Quorum
     from etcdpilot.model.steps.steps import Step
@@ -160,7 +160,7 @@ def plan_document(plan: Plan) -> dict[str, Any]:
     if plan.retention is not None:
         document["retention"] = asdict(plan.retention)
     if plan.loss is not None:
-        from etcdpilot.console.losses import loss_document
+        from etcdpilot.console.loss_output import loss_document
 
         document["loss"] = loss_document(plan.loss, selection())
     return document

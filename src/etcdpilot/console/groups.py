@@ -78,7 +78,7 @@ class SuggestingGroup(click.Group):
             words = ctx.meta[TYPED] = in_own_words(command, typed) if command else typed
             ctx.meta[FILE_HINT] = short_file_hint(command, words) if command else ""
             return resolved, command, list(words)
-        from etcdpilot.clusterfile.report import did_you_mean
+        from etcdpilot.clusterfile.file_problems import did_you_mean
 
         found = self.find(ctx, (name,)) or self.find(ctx, OTHER_NAMES.get(name, ()))
         hint = f" Did you mean {' or '.join(found)}?" if found else did_you_mean(name, known)

@@ -15,21 +15,21 @@ import click
 
 from etcdpilot.backups.lineage import ANOTHER_CLUSTER, REQUESTED
 from etcdpilot.console.advice import say
-from etcdpilot.console.changing import plans
+from etcdpilot.console.changing import plan_output
 from etcdpilot.console.changing.dialog import Terminal, confirm
-from etcdpilot.console.changing.way_back import way_back_document, way_back_text
-from etcdpilot.console.recovery.backup_stores import Finder, is_path, key_options
-from etcdpilot.console.recovery.member_snapshots import latest_text
-from etcdpilot.console.recovery.moments import chains_of, snapshot_or_moment
-from etcdpilot.console.recovery.restores import (
+from etcdpilot.console.changing.way_back_output import way_back_document, way_back_text
+from etcdpilot.console.recovery.member_snapshot_output import latest_text
+from etcdpilot.console.recovery.moment_options import chains_of, snapshot_or_moment
+from etcdpilot.console.recovery.restore_dialog import (
     backup_text,
     confirm_restore,
     print_ending,
     tasks_after_restore,
     tasks_text,
 )
-from etcdpilot.console.recovery.state_copies import believes, given_keys
-from etcdpilot.console.repair.screen import PlanPrinter, RepairScreen
+from etcdpilot.console.recovery.state_copy_questions import believes, given_keys
+from etcdpilot.console.recovery.store_selection import Finder, is_path, key_options
+from etcdpilot.console.repair.repair_screen import PlanPrinter, RepairScreen
 from etcdpilot.console.selecting.cluster_selection import select_cluster
 from etcdpilot.console.selecting.invocation import Invocation
 from etcdpilot.console.text import clean, wrapped
@@ -78,7 +78,7 @@ class RestorePrinter(PlanPrinter):
         of_clients = (step for step in steps if isinstance(step, StopControlPlane))
         unusual = dict.fromkeys((*before, *of_clients))
         lines = (wrapped("  also: ", clean(step.title)) for step in unusual)
-        return "\n".join([wrapped("", plans.plan_heading(plan)), *lines])
+        return "\n".join([wrapped("", plan_output.plan_heading(plan)), *lines])
 
     def conclude(self, unhealthy: ClusterFailed | None) -> None:
         """Remember the error of a restore that has left the cluster unhealthy."""

@@ -12,15 +12,15 @@ from itertools import chain
 import click
 
 from etcdpilot.backups.plain_snapshot import BackupInput
-from etcdpilot.console.changing.changes import format_for
 from etcdpilot.console.changing.dialog import confirm, confirm_steps, confirm_typed
-from etcdpilot.console.changing.way_back import way_back_text
+from etcdpilot.console.changing.terminal_changes import format_for
+from etcdpilot.console.changing.way_back_output import way_back_text
 from etcdpilot.console.groups import typed_options
-from etcdpilot.console.recovery.backup_stores import Finder, is_path
-from etcdpilot.console.recovery.moments import snapshot_or_moment
-from etcdpilot.console.recovery.restores import tasks_text
+from etcdpilot.console.recovery.moment_options import snapshot_or_moment
+from etcdpilot.console.recovery.restore_dialog import tasks_text
+from etcdpilot.console.recovery.store_selection import Finder, is_path
 from etcdpilot.console.repair.data_directory import repair_directory
-from etcdpilot.console.repair.report import kept_rows, tasks_left
+from etcdpilot.console.repair.repair_summary import kept_rows, tasks_left
 from etcdpilot.console.repair.terminal import RepairTerminal
 from etcdpilot.console.restore_run import RestorePrinter
 from etcdpilot.console.text import clean, wrapped

@@ -3,7 +3,7 @@
 from collections.abc import Iterator
 from datetime import datetime, timedelta
 
-from etcdpilot.diagnosing.client_side.access import refused_login
+from etcdpilot.diagnosing.client_side.access_rules import refused_login
 from etcdpilot.diagnosing.cluster_state import (
     CLUSTER,
     lost_data_finding,
@@ -12,7 +12,7 @@ from etcdpilot.diagnosing.cluster_state import (
     shared_places,
     standing,
 )
-from etcdpilot.diagnosing.members.membership import obstacle
+from etcdpilot.diagnosing.members.membership_rules import obstacle
 from etcdpilot.model.advice import Command, Remedy, mention
 from etcdpilot.model.code_names import (
     ALARM_COMES_FIRST,

@@ -4,9 +4,9 @@ from collections.abc import Iterator
 from copy import replace
 
 from etcdpilot.diagnosing.cluster_state import quorum_of, standing
-from etcdpilot.diagnosing.database import data
-from etcdpilot.diagnosing.database.past_data import with_lost_writes
-from etcdpilot.diagnosing.members import hosts, speed
+from etcdpilot.diagnosing.database import data_rules
+from etcdpilot.diagnosing.database.past_data_rules import with_lost_writes
+from etcdpilot.diagnosing.members import host_rules, speed
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.findings import Finding, Severity
 from etcdpilot.model.knowledge import Known
@@ -16,7 +16,7 @@ from etcdpilot.model.state.generations import Outdatedness
 from etcdpilot.model.state.member_state import Port
 
 # These judge only what members have answered, not who is missing.
-OF_ANSWERS = (data.corrupt, data.no_space, data.nearly_full, *speed.RULES)
+OF_ANSWERS = (data_rules.corrupt, data_rules.no_space, data_rules.nearly_full, *speed.RULES)
 
 
 def certain_findings(
@@ -27,7 +27,7 @@ def certain_findings(
     of_answers = [finding for rule in OF_ANSWERS for finding in rule(answers)]
     others = [*failed_members(evidence, outdated), *filter(is_of_expiry, evidence.findings)]
     if not outdated.may_have_moved:
-        others += (*data.different_data(answers), *hosts.full_disk(evidence))
+        others += (*data_rules.different_data(answers), *host_rules.full_disk(evidence))
         others = with_lost_writes(others, evidence)
     later = Remedy(
         f"On a machine with the newest state, or after solving {cause.rule} here, run:",

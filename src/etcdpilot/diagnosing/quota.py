@@ -5,8 +5,8 @@ from etcdpilot.diagnosing.pods.pod_faults import quota_of_chart
 from etcdpilot.diagnosing.wording.option_edits import restart_with
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.etcd.space import MIB, QUOTA_OPTION
+from etcdpilot.model.reports.database_room import quota_remedy
 from etcdpilot.model.reports.evidence import ClusterEvidence
-from etcdpilot.model.reports.room import quota_remedy
 from etcdpilot.model.spec.embedded_etcd import Embedded, K3s
 
 

@@ -5,7 +5,7 @@ from copy import replace
 
 from etcdpilot.diagnosing.cluster_state import CLUSTER
 from etcdpilot.diagnosing.rules import by_severity
-from etcdpilot.diagnosing.summary.questions import service_answer
+from etcdpilot.diagnosing.summary.five_questions import service_answer
 from etcdpilot.model.advice import UNSELECTED, Command, Remedy, rendered
 from etcdpilot.model.code_names import KEYS_DELETED, TASK_PROBLEM
 from etcdpilot.model.findings import Finding, HealthQuestion, Severity

@@ -7,11 +7,11 @@ __lazy_modules__ = [
     "etcdpilot.diagnosing",
     "etcdpilot.diagnosing.client_side",
     "etcdpilot.diagnosing.database",
-    "etcdpilot.diagnosing.database.past_data",
+    "etcdpilot.diagnosing.database.past_data_rules",
     "etcdpilot.diagnosing.member_views",
     "etcdpilot.diagnosing.members",
-    "etcdpilot.diagnosing.members.log_events",
-    "etcdpilot.diagnosing.summary.gaps",
+    "etcdpilot.diagnosing.members.log_findings",
+    "etcdpilot.diagnosing.summary.evidence_gaps",
 ]
 
 from collections.abc import Callable, Iterable, Iterator
@@ -19,39 +19,50 @@ from copy import replace
 from typing import TYPE_CHECKING
 
 from etcdpilot.diagnosing import desired
-from etcdpilot.diagnosing.causes import (
+from etcdpilot.diagnosing.cause_order import (
     merged,
     with_causes_first,
     with_certificates,
     with_other_ca_first,
     without_accusing_others,
 )
-from etcdpilot.diagnosing.client_side import access, client_paths, clients, consumers
+from etcdpilot.diagnosing.client_side import (
+    access_rules,
+    client_load_rules,
+    client_path_rules,
+    consumer_rules,
+)
 from etcdpilot.diagnosing.cluster_state import (
     CLUSTER,
     has_steps_to_judge,
     quorum_of,
     with_workable_advice,
 )
-from etcdpilot.diagnosing.database import backups, contents, data, member_snapshots, returned
-from etcdpilot.diagnosing.database.histories import with_histories, without_choosing_starts
-from etcdpilot.diagnosing.database.past_data import with_lost_writes
+from etcdpilot.diagnosing.database import (
+    backup_rules,
+    content_rules,
+    data_rules,
+    member_snapshot_rules,
+    returned_member_rules,
+)
+from etcdpilot.diagnosing.database.history_rules import with_histories, without_choosing_starts
+from etcdpilot.diagnosing.database.past_data_rules import with_lost_writes
 from etcdpilot.diagnosing.member_views import member_views
 from etcdpilot.diagnosing.members import (
-    hosts,
+    host_rules,
     identity,
-    membership,
-    options,
+    membership_rules,
+    option_risks,
     peer_calls,
-    peer_urls,
-    peers,
+    peer_rules,
+    peer_url_rules,
     speed,
-    versions,
+    version_rules,
 )
-from etcdpilot.diagnosing.members.log_events import with_log_events
+from etcdpilot.diagnosing.members.log_findings import with_log_events
 from etcdpilot.diagnosing.pods import drift
 from etcdpilot.diagnosing.pods.pod_rules import with_pod_findings
-from etcdpilot.diagnosing.summary.gaps import gaps
+from etcdpilot.diagnosing.summary.evidence_gaps import gaps
 from etcdpilot.model.code_names import (
     FORCE_NEW_CLUSTER,
     MEMBER_DOWN,
@@ -82,13 +93,13 @@ def rules_for(evidence: ClusterEvidence) -> list[Rule]:
     if has_only_answers(evidence):
         has_failed_call = any(not call.holds for call in evidence.leader_calls)
         return [
-            *returned.RULES,
+            *returned_member_rules.RULES,
             *identity.RULES,
-            *(backups.RULES if evidence.depth >= Depth.GLANCE else ()),
-            *data.RULES,
-            *membership.RULES,
+            *(backup_rules.RULES if evidence.depth >= Depth.GLANCE else ()),
+            *data_rules.RULES,
+            *membership_rules.RULES,
             *(peer_calls.RULES if has_failed_call else ()),
-            *versions.RULES,
+            *version_rules.RULES,
             identity.without_proof,
         ]
     return all_rules()
@@ -97,28 +108,28 @@ def rules_for(evidence: ClusterEvidence) -> list[Rule]:
 def all_rules() -> list[Rule]:
     return [
         desired.unfinished_restore,
-        *returned.RULES,
-        clients.too_many_connections,
+        *returned_member_rules.RULES,
+        client_load_rules.too_many_connections,
         *identity.RULES,
         drift.edited_objects,
         *desired.RULES,
-        *backups.RULES,
+        *backup_rules.RULES,
         *desired.OF_MACHINES,
-        *member_snapshots.RULES,
-        *options.RULES,
-        *hosts.RULES,
-        *data.RULES,
-        *peer_urls.RULES,
-        *membership.RULES,
-        *peers.RULES,
+        *member_snapshot_rules.RULES,
+        *option_risks.RULES,
+        *host_rules.RULES,
+        *data_rules.RULES,
+        *peer_url_rules.RULES,
+        *membership_rules.RULES,
+        *peer_rules.RULES,
         *peer_calls.RULES,
-        *client_paths.RULES,
-        *contents.RULES,
-        *clients.RULES,
-        *consumers.RULES,
+        *client_path_rules.RULES,
+        *content_rules.RULES,
+        *client_load_rules.RULES,
+        *consumer_rules.RULES,
         *speed.RULES,
-        *versions.RULES,
-        *access.RULES,
+        *version_rules.RULES,
+        *access_rules.RULES,
         identity.without_proof,
     ]
 
@@ -166,7 +177,7 @@ def with_causes_on_hosts(findings: list[Finding], evidence: ClusterEvidence) -> 
     Each of these kinds goes before the earlier ones.
     """
     if any(member.files for member in evidence.installed):
-        from etcdpilot.diagnosing.views.findings import with_mistakes
+        from etcdpilot.diagnosing.views.mistake_findings import with_mistakes
 
         findings = with_mistakes(findings, evidence)
     if evidence.memory_kills:
@@ -193,7 +204,7 @@ def with_faults_of_working_members(
 
         findings = with_closed_ports(findings, evidence)
     if any(member.seen.blocked_containers for member in evidence.installed):
-        from etcdpilot.diagnosing.managers.containers import blocked_by_members
+        from etcdpilot.diagnosing.managers.container_findings import blocked_by_members
 
         findings = [*blocked_by_members(evidence), *findings]
     if any(member.fails_its_check for member in evidence.installed):
@@ -201,7 +212,7 @@ def with_faults_of_working_members(
 
         findings = [*findings, *failing_checks(evidence)]
     if any(member.seen.next_start or member.obstacle for member in evidence.installed):
-        from etcdpilot.diagnosing.views.findings import with_restart_risks
+        from etcdpilot.diagnosing.views.mistake_findings import with_restart_risks
 
         findings = with_restart_risks(findings, evidence)
     if evidence.edited_starts and evidence.desired and not evidence.desired.is_changing:
@@ -243,8 +254,8 @@ def first_findings(evidence: ClusterEvidence) -> list[Finding]:
 def with_explanations(findings: list[Finding], evidence: ClusterEvidence) -> list[Finding]:
     """Add the causes that logs, pods, data and files show, and put them before their symptoms."""
     if evidence.starts or evidence.servers:
-        from etcdpilot.diagnosing.failed_starts.starts import with_failed_starts
-        from etcdpilot.diagnosing.managers.embedded import with_embedded_outages
+        from etcdpilot.diagnosing.failed_starts.start_findings import with_failed_starts
+        from etcdpilot.diagnosing.managers.embedded_outages import with_embedded_outages
 
         findings = with_embedded_outages(with_failed_starts(findings, evidence), evidence)
     findings = with_pod_findings(findings, evidence)
@@ -258,7 +269,7 @@ def with_explanations(findings: list[Finding], evidence: ClusterEvidence) -> lis
     findings = list(without_choosing_starts(findings, evidence))
     if has_only_answers(evidence):
         return findings
-    return peer_urls.with_moved_members(findings, evidence)
+    return peer_url_rules.with_moved_members(findings, evidence)
 
 
 def with_stops_and_access(findings: list[Finding], evidence: ClusterEvidence) -> list[Finding]:
@@ -268,7 +279,7 @@ def with_stops_and_access(findings: list[Finding], evidence: ClusterEvidence) ->
     """
     state = evidence.desired
     if not (state and (state.restoring or state.being_destroyed)):
-        findings = membership.with_stops(findings, evidence)
+        findings = membership_rules.with_stops(findings, evidence)
         findings = with_faults_of_working_members(findings, evidence)
     if evidence.tunnels:
         from etcdpilot.diagnosing.client_side.client_access import with_missing_routes
@@ -280,7 +291,7 @@ def with_stops_and_access(findings: list[Finding], evidence: ClusterEvidence) ->
 def with_list_faults(findings: list[Finding], evidence: ClusterEvidence) -> list[Finding]:
     if evidence.desired is None or not evidence.desired.list_faults:
         return findings
-    from etcdpilot.diagnosing.members.revocation_lists import with_faulty_lists
+    from etcdpilot.diagnosing.members.revocation_findings import with_faulty_lists
 
     return with_faulty_lists(findings, evidence)
 
@@ -298,14 +309,14 @@ def with_fitted_advice(findings: list[Finding], evidence: ClusterEvidence) -> li
     """Merge equal findings, add log events, and fit the advice to this cluster and its quorum."""
     findings = merged(with_workable_advice(findings, evidence), evidence)
     if any(member.engine or member.seen.container for member in evidence.installed):
-        from etcdpilot.diagnosing.managers.containers import for_containers
+        from etcdpilot.diagnosing.managers.container_findings import for_containers
 
         findings = for_containers(findings, evidence)
     findings = by_severity(findings)
     if evidence.events:
         findings = with_log_events(findings, evidence)
     if has_steps_to_judge(findings, evidence):
-        from etcdpilot.diagnosing.printed_steps import with_judged_steps
+        from etcdpilot.diagnosing.advice_checks import with_judged_steps
 
         findings = with_judged_steps(findings, evidence)
     return findings

@@ -25,7 +25,7 @@ from etcdpilot.model.state.recorded_state import LastRun
 
 if TYPE_CHECKING:
     from etcdpilot.hosts.scripts.failed_start_scripts import RunScript
-    from etcdpilot.hosts.setup.stand_in import StandIn
+    from etcdpilot.hosts.setup.stand_in_run import StandIn
     from etcdpilot.model.staged_data import SwapState
 
 

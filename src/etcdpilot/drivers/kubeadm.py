@@ -11,10 +11,10 @@ from etcdpilot.model.advice import Command
 from etcdpilot.model.reports.starts import MemberLocation
 from etcdpilot.model.spec import kubeadm
 from etcdpilot.model.state.installed import POD_LOG
-from etcdpilot.model.state.nodes import NodeObservation
+from etcdpilot.model.state.kubeadm_node_state import NodeObservation
 from etcdpilot.model.state.observation import HostObservation, ServiceObservation
-from etcdpilot.rendering.manifests import image_release, manifest_options
 from etcdpilot.rendering.schedule import timer_unit
+from etcdpilot.rendering.static_pod_options import image_release, manifest_options
 
 
 class KubeadmDriver(SystemdDriver):

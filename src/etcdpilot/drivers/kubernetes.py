@@ -23,7 +23,7 @@ from etcdpilot.drivers.pod_objects import SETTINGS_ANNOTATION, MemberObjects, da
 from etcdpilot.drivers.pod_services import SharedObjects
 from etcdpilot.hosts.cluster_hosts import no_shell
 from etcdpilot.hosts.interface import STACK
-from etcdpilot.hosts.setup.stand_in import StandIn
+from etcdpilot.hosts.setup.stand_in_run import StandIn
 from etcdpilot.kube.interface import (
     CONFIG_MAP,
     POD,
@@ -52,7 +52,7 @@ from etcdpilot.model.spec.pods import (
     secret_name,
 )
 from etcdpilot.model.staged_data import NewMemberData
-from etcdpilot.model.state.drift import Drift
+from etcdpilot.model.state.edited_objects import Drift
 from etcdpilot.model.state.installed import LogSource
 from etcdpilot.model.state.observation import HostObservation
 from etcdpilot.model.state.recorded_state import LastRun

@@ -30,7 +30,7 @@ from etcdpilot.rendering.local_script import programs_in, script_path
 
 if TYPE_CHECKING:
     from etcdpilot.hosts.scripts.failed_start_scripts import RunScript
-    from etcdpilot.hosts.setup.stand_in import StandIn
+    from etcdpilot.hosts.setup.stand_in_run import StandIn
 
 
 class LocalDriver(HostDriver):
@@ -81,7 +81,7 @@ class LocalDriver(HostDriver):
 
     @asynccontextmanager
     async def standing_in(self, stand_in: StandIn) -> AsyncIterator[None]:
-        from etcdpilot.hosts.setup.stand_in import running_here
+        from etcdpilot.hosts.setup.stand_in_run import running_here
 
         await self.stop()
         try:

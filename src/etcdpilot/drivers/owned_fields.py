@@ -15,7 +15,7 @@ from etcdpilot.kube.client import KubeApi, address_of
 from etcdpilot.kube.interface import KubeObject, KubeRejected
 from etcdpilot.kube.objects import annotations_of, selector_text
 from etcdpilot.model.spec.pods import VOTER_LABEL, amount
-from etcdpilot.model.state.drift import WRITTEN_ANNOTATION
+from etcdpilot.model.state.edited_objects import WRITTEN_ANNOTATION
 
 Path = tuple[str, ...]
 # A member gets this label when it begins to vote, without a new template.

@@ -33,7 +33,7 @@ from etcdpilot.hosts.cluster_hosts import ClusterHosts
 from etcdpilot.hosts.data_directory import v2_store
 from etcdpilot.hosts.data_directory.data_download import KEPT, last_wal
 from etcdpilot.hosts.scripts.failed_start_scripts import RunScript
-from etcdpilot.hosts.setup.stand_in import StandIn
+from etcdpilot.hosts.setup.stand_in_run import StandIn
 from etcdpilot.kube.interface import CLAIM, POD, KubeForbidden, KubeObject
 from etcdpilot.model.advice import Remedy
 from etcdpilot.model.errors import HostFailed, VolumeIsEmpty

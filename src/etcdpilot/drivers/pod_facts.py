@@ -19,7 +19,7 @@ from etcdpilot.model.etcd.versions import Version
 from etcdpilot.model.knowledge import Absent, Known, Unknown
 from etcdpilot.model.spec.files import FileObservation
 from etcdpilot.model.spec.pods import CONTAINER, ClaimState, amount
-from etcdpilot.model.state.drift import Drift
+from etcdpilot.model.state.edited_objects import Drift
 from etcdpilot.model.state.observation import (
     DataObservation,
     HostObservation,

@@ -18,7 +18,7 @@ from etcdpilot.model.errors import HostFailed
 from etcdpilot.model.member_refs import plain_name
 from etcdpilot.model.spec import pods
 from etcdpilot.model.spec.cluster import ClusterSpec, MemberSpec
-from etcdpilot.model.state.drift import Drift
+from etcdpilot.model.state.edited_objects import Drift
 from etcdpilot.model.state.observation import Marker
 from etcdpilot.rendering.marker import read_marker
 from etcdpilot.rendering.pods import STATEFUL_SET_FILE, data_mount, data_volume, pods_of

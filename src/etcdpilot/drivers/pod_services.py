@@ -16,7 +16,7 @@ from etcdpilot.kube.interface import (
 )
 from etcdpilot.kube.objects import items, name_of, part, selects_pods
 from etcdpilot.model.spec.pods import CLIENT_PORT, CLUSTER_LABEL, client_service, peer_service
-from etcdpilot.model.state.drift import Drift
+from etcdpilot.model.state.edited_objects import Drift
 from etcdpilot.rendering.pods import budget, members_of, services, template_labels, voters_of
 
 

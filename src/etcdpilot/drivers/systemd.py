@@ -10,7 +10,7 @@ from etcdpilot.hosts.data_directory import v2_store
 from etcdpilot.hosts.interface import COPY_SECONDS
 from etcdpilot.hosts.scripts.failed_start_scripts import RunScript
 from etcdpilot.hosts.setup import probe_listener
-from etcdpilot.hosts.setup.stand_in import IN_PLACE_OF_UNIT, StandIn, arguments
+from etcdpilot.hosts.setup.stand_in_run import IN_PLACE_OF_UNIT, StandIn, arguments
 from etcdpilot.model.addresses import MemberUrl
 from etcdpilot.model.advice import Act, Command
 from etcdpilot.model.reports.starts import MemberLocation

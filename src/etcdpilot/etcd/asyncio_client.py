@@ -20,7 +20,7 @@ from etcdpilot.libs.key_value import KeyValue
 
 if TYPE_CHECKING:
     from etcdpilot.etcd.recipes.claims import Lock
-    from etcdpilot.etcd.recipes.copies import Mirror
+    from etcdpilot.etcd.recipes.mirrors import Mirror
 
 
 class Client(core.CoreClient, Kv):
@@ -89,14 +89,14 @@ class Client(core.CoreClient, Kv):
 
     def leaders(self, name: str) -> AsyncGenerator[KeyValue | None]:
         """The leader's key now and after each change. None while there is no leader."""
-        from etcdpilot.etcd.recipes.copies import follow_leader
+        from etcdpilot.etcd.recipes.mirrors import follow_leader
 
         return follow_leader(self, name)
 
     def mirror(self, prefix: str) -> Mirror:
         """`async with client.mirror("config/") as config:` gives a mapping from keys to values that
         follows the cluster."""
-        from etcdpilot.etcd.recipes.copies import Mirror
+        from etcdpilot.etcd.recipes.mirrors import Mirror
 
         return Mirror(self, prefix)
 

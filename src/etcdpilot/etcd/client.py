@@ -12,15 +12,15 @@ from etcdpilot.etcd.keys import key_range
 from etcdpilot.etcd.transport.calls import Calls
 from etcdpilot.etcd.transport.channels import Tls
 from etcdpilot.etcd.transport.connections import Connections
-from etcdpilot.etcd.transport.login import Password, TokenLogin
+from etcdpilot.etcd.transport.token_login import Password, TokenLogin
 from etcdpilot.model.errors import SpecError
 
 if TYPE_CHECKING:
     from etcdpilot.etcd.api.auth import Auth
-    from etcdpilot.etcd.api.cluster import ClusterService
     from etcdpilot.etcd.api.kv import Kv
     from etcdpilot.etcd.api.leases import Leases
     from etcdpilot.etcd.api.maintenance import Maintenance
+    from etcdpilot.etcd.api.member_list import ClusterService
     from etcdpilot.etcd.api.watch import Watcher
     from etcdpilot.model.etcd.answers import WatchEvent, WatchProgress
 
@@ -94,7 +94,7 @@ class CoreClient:
 
     @cached_property
     def cluster(self) -> ClusterService:
-        from etcdpilot.etcd.api.cluster import ClusterService
+        from etcdpilot.etcd.api.member_list import ClusterService
 
         return ClusterService(self._calls)
 

@@ -19,7 +19,7 @@ from etcdpilot.model.etcd.capabilities import RaftRoles
 if TYPE_CHECKING:
     from etcdpilot.etcd.client import CoreClient
     from etcdpilot.etcd.transport.channels import Tls
-    from etcdpilot.etcd.transport.login import Password
+    from etcdpilot.etcd.transport.token_login import Password
     from etcdpilot.model.advice import Advice
     from etcdpilot.model.etcd.comparison import MatchingKeys
     from etcdpilot.model.reports.member_blocks import MemberBlock

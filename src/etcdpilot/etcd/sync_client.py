@@ -17,16 +17,16 @@ from contextlib import AbstractAsyncContextManager, AbstractContextManager, cont
 from typing import TYPE_CHECKING, Any, Concatenate, Self, cast
 
 from etcdpilot.etcd.api.auth import Auth
-from etcdpilot.etcd.api.cluster import ClusterService
 from etcdpilot.etcd.api.leases import KeptLease, Leases
 from etcdpilot.etcd.api.maintenance import Maintenance
+from etcdpilot.etcd.api.member_list import ClusterService
 from etcdpilot.etcd.api.watch import Watcher
 from etcdpilot.etcd.asyncio_client import Client
 from etcdpilot.etcd.client import TIMEOUT_SECONDS
 from etcdpilot.etcd.endpoints import Endpoint
 from etcdpilot.etcd.other_names import no_attribute, with_hints
 from etcdpilot.etcd.recipes.claims import CancelWhen, Held, LockClaim, lock_lost
-from etcdpilot.etcd.recipes.copies import Mirror, RevisionMapping
+from etcdpilot.etcd.recipes.mirrors import Mirror, RevisionMapping
 from etcdpilot.etcd.transport.channels import Tls
 from etcdpilot.libs.key_value import KeyValue
 from etcdpilot.model.etcd.answers import WatchEvent, WatchProgress

@@ -70,7 +70,7 @@ class ClusterHosts:
         return host
 
     def _require_answer(self, member: MemberSpec) -> None:
-        from etcdpilot.hosts.connection.login import has_answered
+        from etcdpilot.hosts.connection.ssh_login import has_answered
 
         if not has_answered(member.host, member.ssh.port):
             what = f"{member.name} ({member.host}) cannot be reached."

@@ -11,7 +11,7 @@ from msgspec import Struct
 
 from etcdpilot.files.environment import child_environment, user_command_environment
 from etcdpilot.hosts.scripts.shell_words import command
-from etcdpilot.hosts.scripts.write import GO_TO, LABEL, SUFFIX
+from etcdpilot.hosts.scripts.write_files import GO_TO, LABEL, SUFFIX
 from etcdpilot.model.errors import HostFailed
 from etcdpilot.model.spec.consumers import SYSTEM_BUNDLES, ConsumerSpec
 from etcdpilot.model.spec.files import FileObservation, FileToWrite
@@ -277,8 +277,8 @@ async def open_consumer(consumer: ConsumerSpec) -> AsyncIterator[ConsumerHost]:
     if not consumer.host:
         yield ConsumerHost(consumer, ThisMachine(consumer.title))
         return
-    from etcdpilot.hosts.connection.login import SshLogin  # asyncssh takes a while to import
     from etcdpilot.hosts.connection.shell import Shell
+    from etcdpilot.hosts.connection.ssh_login import SshLogin  # asyncssh takes a while to import
 
     shell = Shell(consumer.title, SshLogin.of(consumer.host, consumer.ssh))
     try:

@@ -10,8 +10,8 @@ from typing import Protocol
 
 from msgspec import Struct
 
-from etcdpilot.hosts.lock import HostLock
-from etcdpilot.hosts.scripts.snapshots import Listed
+from etcdpilot.hosts.lock_on_host import HostLock
+from etcdpilot.hosts.scripts.timer_snapshots import Listed
 from etcdpilot.hosts.scripts.uninstall import Installation
 from etcdpilot.model.spec.files import FileObservation, FileToWrite
 from etcdpilot.model.state.locks import LockState
@@ -49,7 +49,7 @@ class HostFacts(Struct, frozen=True):
     busy_ports: tuple[int, ...]
     interface_addresses: tuple[tuple[str, str], ...]
     sources: tuple[str, ...] = ()  # the addresses from which it connects to `peers`
-    etcds: tuple[str, ...] = ()  # other etcds on the host, in the format of `inventory.py`
+    etcds: tuple[str, ...] = ()  # other etcds on the host, in the format of `etcd_search.py`
     failed_backup: str = ""  # the unit that takes backups on the host, if its last run failed
     installed: bool = False  # whether etcdpilot has installed the etcd binary
     purge_deletes_data: bool = False  # a purge of Debian's package etcd-server

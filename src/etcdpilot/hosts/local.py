@@ -25,7 +25,7 @@ from etcdpilot.files.permissions import make_directory
 from etcdpilot.files.sudo import caller_in, existing_part
 from etcdpilot.hosts.data_directory.data import look_at_data
 from etcdpilot.hosts.interface import STACK, Binaries, HostFacts, HostQuery
-from etcdpilot.hosts.lock import HostLock
+from etcdpilot.hosts.lock_on_host import HostLock
 from etcdpilot.hosts.processes import (
     environment_of,
     exiting_etcds,
@@ -36,12 +36,12 @@ from etcdpilot.hosts.processes import (
     respelled,
     started_at,
 )
-from etcdpilot.hosts.scripts.snapshots import Listed
+from etcdpilot.hosts.scripts.timer_snapshots import Listed
 from etcdpilot.hosts.scripts.uninstall import Installation
 from etcdpilot.libs.durable_files import rename_durably
 from etcdpilot.model.addresses import PROXIES, MemberUrl
 from etcdpilot.model.errors import HostFailed, Refused
-from etcdpilot.model.etcd.processors import consent_for
+from etcdpilot.model.etcd.supported_processors import consent_for
 from etcdpilot.model.spec.files import FileObservation, FileToWrite
 from etcdpilot.model.state.locks import HeldBy, Holder, LockState, Ours, Superseded, is_superseded
 from etcdpilot.model.state.observation import Machine, Process, ServiceObservation

@@ -18,7 +18,7 @@ from etcdpilot.etcd.transport import dialer
 from etcdpilot.etcd.transport.probe_deadlines import scaled
 from etcdpilot.hosts.concurrency import cancel_all
 from etcdpilot.hosts.connection import route_hints
-from etcdpilot.hosts.connection.login import SshLogin
+from etcdpilot.hosts.connection.ssh_login import SshLogin
 from etcdpilot.hosts.member_routes import is_behind_jump_host
 from etcdpilot.model.addresses import MemberUrl, is_address
 from etcdpilot.model.errors import EtcdpilotError

@@ -33,7 +33,7 @@ from etcdpilot.libs.prompts import after_questions
 from etcdpilot.model.addresses import MemberUrl, is_address
 from etcdpilot.model.errors import EtcdpilotError, HostFailed
 from etcdpilot.model.member_refs import earlier
-from etcdpilot.model.reports.client_paths import (
+from etcdpilot.model.reports.client_path_results import (
     OPEN_A_ROUTE,
     NeededTunnel,
     TunnelReason,
@@ -329,7 +329,7 @@ async def addresses_of(url: MemberUrl) -> list[str]:
 async def is_behind_jump_host(member: MemberSpec) -> bool:
     if not route_hints.has_jump(member):
         return False
-    from etcdpilot.hosts.connection.login import SshLogin, jumps_of
+    from etcdpilot.hosts.connection.ssh_login import SshLogin, jumps_of
 
     login = SshLogin.of(member.host, member.ssh)
     try:

@@ -10,16 +10,28 @@ from pathlib import Path
 
 from etcdpilot.files.atomic_writes import writing
 from etcdpilot.hosts.concurrency import gather_all
-from etcdpilot.hosts.connection.login import SshLogin
 from etcdpilot.hosts.connection.shell import Shell
+from etcdpilot.hosts.connection.ssh_login import SshLogin
 from etcdpilot.hosts.connection.tunnels import Forwarding
 from etcdpilot.hosts.data_directory import data_download, data_move
 from etcdpilot.hosts.interface import Binaries, HostFacts, HostQuery
-from etcdpilot.hosts.lock import ACQUIRE, RELEASE, RENEW, STALE_SECONDS, HostLock, lock_state
-from etcdpilot.hosts.scripts import snapshots, uninstall, write
-from etcdpilot.hosts.scripts.inventory import IS_ETCD, KILL_LEADERLESS, KILL_SUSPENDED, POD_PROCESS
+from etcdpilot.hosts.lock_on_host import (
+    ACQUIRE,
+    RELEASE,
+    RENEW,
+    STALE_SECONDS,
+    HostLock,
+    lock_state,
+)
+from etcdpilot.hosts.scripts import timer_snapshots, uninstall, write_files
+from etcdpilot.hosts.scripts.etcd_search import (
+    IS_ETCD,
+    KILL_LEADERLESS,
+    KILL_SUSPENDED,
+    POD_PROCESS,
+)
 from etcdpilot.hosts.scripts.programs import REQUIRE
-from etcdpilot.hosts.setup import install, look
+from etcdpilot.hosts.setup import install_etcd, look_at_host
 from etcdpilot.model.errors import HostFailed
 from etcdpilot.model.reports.progress import DownloadProgress, metering, reported
 from etcdpilot.model.spec.cluster import MemberSpec
@@ -54,7 +66,7 @@ systemctl -q reset-failed -- "$1" 2>/dev/null || :
 # $1 the unit, $2 the folder of the links to its binaries. The restarts of an earlier crash loop
 # must not count against this start.
 START = (
-    install.RELOCATE
+    install_etcd.RELOCATE
     + r"""
 relocate "$2"
 systemctl -q is-active -- "$1" || systemctl -q reset-failed -- "$1" 2>/dev/null
@@ -65,7 +77,7 @@ exec systemctl start --no-block -- "$1"
 # As START. Waits until the old process has ended, not until the new one is ready. While that
 # process exists, systemd is asked only five times a second: each question costs 10 ms of CPU time.
 RESTART = (
-    install.RELOCATE
+    install_etcd.RELOCATE
     + KILL_SUSPENDED
     + r"""
 relocate "$2"
@@ -170,9 +182,11 @@ class SshHost:
         return await self._forwarding.probe(host, port, seconds)
 
     async def look(self, question: HostQuery) -> HostFacts:
-        printed = await self._ask("reading its state", look.LOOK, *look.arguments(question))
+        printed = await self._ask(
+            "reading its state", look_at_host.LOOK, *look_at_host.arguments(question)
+        )
         try:
-            seen = look.answer(question, printed)
+            seen = look_at_host.answer(question, printed)
         except (ValueError, LookupError) as error:
             raise self._failed("its answer could not be read", f"{error}.") from error
         self._architecture = seen.machine.architecture
@@ -182,7 +196,10 @@ class SshHost:
         if files:
             doing = f"writing {len(files)} files" if len(files) > 1 else f"writing {files[0].path}"
             await self.shell.run(
-                doing, write.WRITE, *write.arguments(files, user, data), stdin=write.stream(files)
+                doing,
+                write_files.WRITE,
+                *write_files.arguments(files, user, data),
+                stdin=write_files.stream(files),
             )
 
     async def architecture(self) -> str:
@@ -197,13 +214,16 @@ class SshHost:
         await self._check_architecture(binaries)
         doing = f"installing etcd {binaries.version}"
         folder = f"{binaries.library}/etcd-{binaries.version}"
-        manifest = await asyncio.to_thread(install.manifest, binaries.directory)
-        programs = install.programs(binaries.directory)
+        manifest = await asyncio.to_thread(install_etcd.manifest, binaries.directory)
+        programs = install_etcd.programs(binaries.directory)
         names = [path.name for path in programs]
-        if await self.shell.run(doing, install.PREPARE, folder, manifest, *names) == install.SEND:
+        if (
+            await self.shell.run(doing, install_etcd.PREPARE, folder, manifest, *names)
+            == install_etcd.SEND
+        ):
             await gather_all(*(self._send(path, f"{folder}.new/{path.name}") for path in programs))
         await self.shell.run(
-            doing, install.FINISH, folder, binaries.bin, manifest, binaries.version, *names
+            doing, install_etcd.FINISH, folder, binaries.bin, manifest, binaries.version, *names
         )
 
     async def require_of_root(self, *files: str) -> None:
@@ -214,14 +234,16 @@ class SshHost:
         )
 
     async def point_to(self, programs: str, links: str) -> None:
-        await self.shell.run(f"switching back to {programs}", install.POINT_TO, programs, links)
+        await self.shell.run(
+            f"switching back to {programs}", install_etcd.POINT_TO, programs, links
+        )
 
     async def _send(self, program: Path, place: str) -> None:
         size = program.stat().st_size
         progress = DownloadProgress(f"etcd to {self.name}", 0, size, program.name)
-        doing, pieces = f"copying {program.name}", reported(install.pieces(program), progress)
+        doing, pieces = f"copying {program.name}", reported(install_etcd.pieces(program), progress)
         await self.shell.run(
-            doing, install.RECEIVE, place, str(size), stdin=pieces, patience=INSTALL_SECONDS
+            doing, install_etcd.RECEIVE, place, str(size), stdin=pieces, patience=INSTALL_SECONDS
         )
 
     async def enable(self, unit: str) -> None:
@@ -259,7 +281,7 @@ class SshHost:
         await self._end(doing, uninstall.FREE, *installed.arguments)
 
     async def move_aside(self, path: str, stamp: str) -> str:
-        output = await self.shell.run(f"renaming {path}", write.MOVE_ASIDE, path, stamp)
+        output = await self.shell.run(f"renaming {path}", write_files.MOVE_ASIDE, path, stamp)
         possible = (f"{path}.{stamp}", f"{path}/member.{stamp}")
         return next((aside for aside in possible if aside.encode() == output), "")
 
@@ -276,15 +298,17 @@ class SshHost:
             doing, data_move.MOVE_DATA, before, path, stamp, user, patience=MOVE_SECONDS
         )
 
-    async def snapshots(self, directory: str) -> tuple[snapshots.Listed, ...]:
-        return snapshots.listed(
-            await self.shell.run("listing snapshots", snapshots.LIST, directory, changes=False)
+    async def snapshots(self, directory: str) -> tuple[timer_snapshots.Listed, ...]:
+        return timer_snapshots.listed(
+            await self.shell.run(
+                "listing snapshots", timer_snapshots.LIST, directory, changes=False
+            )
         )
 
     async def fetch(self, path: str, into: Callable[[bytes], None]) -> None:
         doing = f"fetching {path}"
         if not await self.shell.pour(
-            doing, snapshots.FETCH, path, into=into, absent=snapshots.ABSENT
+            doing, timer_snapshots.FETCH, path, into=into, absent=timer_snapshots.ABSENT
         ):
             raise FileNotFoundError(path)
 
@@ -352,12 +376,12 @@ class SshHost:
         return await self.shell.run(doing, script, *arguments, patience=LOOK_SECONDS, changes=False)
 
     async def _check_architecture(self, binaries: Binaries) -> None:
-        found = install.programs(binaries.directory)
+        found = install_etcd.programs(binaries.directory)
         if not found or found[0].name != "etcd":
             raise self._failed(
                 "there is no etcd to install", f"{binaries.directory} does not contain etcd."
             )
-        here, there = await self.architecture(), install.architecture_of(found[0])
+        here, there = await self.architecture(), install_etcd.architecture_of(found[0])
         if here != there:
             raise self._failed(
                 f"etcd {binaries.version} does not run there",

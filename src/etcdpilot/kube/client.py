@@ -34,8 +34,8 @@ from etcdpilot.kube.interface import (
 )
 
 if TYPE_CHECKING:  # these need the extra `kubernetes`, or take long to import
-    from etcdpilot.kube.channels import ChannelSocket
     from etcdpilot.kube.kubeconfig import KubeAccess
+    from etcdpilot.kube.websocket_channels import ChannelSocket
 
 Address = tuple[KubeKind, str, str, str]  # with the namespace, the name and the part
 PAGE = 500
@@ -335,7 +335,7 @@ class KubeApi:
     ) -> ExecOutcome:
         """`stdout` runs in the caller's loop, in constant memory. There is no time limit.
         `stdin` is never closed, so the command must know its length."""
-        from etcdpilot.kube.channels import V4, V5, ChannelSocket
+        from etcdpilot.kube.websocket_channels import V4, V5, ChannelSocket
 
         address = (POD, namespace, pod, "exec")
         doing = described("get", *address)
@@ -379,7 +379,7 @@ class KubeApi:
 
     async def forward(self, namespace: str, pod: str, port: int) -> PodStream:
         """Most callers want `kube.port_forward`."""
-        from etcdpilot.kube.channels import V4, ChannelSocket, ForwardedPort
+        from etcdpilot.kube.websocket_channels import V4, ChannelSocket, ForwardedPort
 
         address = (POD, namespace, pod, "portforward")
         doing, path = described("get", *address), path_of(*address)

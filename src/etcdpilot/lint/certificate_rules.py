@@ -9,11 +9,11 @@ from yaml import Node
 
 from etcdpilot.files.user_files import json_mistake
 from etcdpilot.lint.cluster_rules import host
+from etcdpilot.lint.etcd_starts import Texts
 from etcdpilot.lint.fragments import Fragment, FragmentKind
-from etcdpilot.lint.manifests import child, elements, items, place_of, scalar
-from etcdpilot.lint.settings import EtcdStart, known
-from etcdpilot.lint.starts import Texts
+from etcdpilot.lint.start_settings import EtcdStart, known
 from etcdpilot.lint.texts import Edit, LintFinding, Place
+from etcdpilot.lint.yaml_files import child, elements, items, place_of, scalar
 from etcdpilot.model.advice import mention
 from etcdpilot.model.findings import Severity
 

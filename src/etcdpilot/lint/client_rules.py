@@ -5,9 +5,9 @@ from collections.abc import Iterator
 from difflib import get_close_matches
 from itertools import takewhile
 
-from etcdpilot.lint.releases import Releases, failing, named
-from etcdpilot.lint.shell import Word
-from etcdpilot.lint.starts import ShellCommand
+from etcdpilot.lint.checked_releases import Releases, failing, named
+from etcdpilot.lint.etcd_starts import ShellCommand
+from etcdpilot.lint.shell_commands import Word
 from etcdpilot.lint.texts import Edit, LintFinding, Place
 from etcdpilot.model.findings import Severity
 from etcdpilot.model.sentences import listed

@@ -6,8 +6,8 @@ from collections.abc import Iterator
 from urllib.parse import urlsplit
 
 from etcdpilot.catalog.lookup import stops_with
-from etcdpilot.lint.releases import Releases, failing, named
-from etcdpilot.lint.settings import EtcdStart, Setting, SettingSource
+from etcdpilot.lint.checked_releases import Releases, failing, named
+from etcdpilot.lint.start_settings import EtcdStart, Setting, SettingSource
 from etcdpilot.lint.texts import Correction, Edit, LintFinding
 from etcdpilot.model.addresses import bracketed, is_address
 from etcdpilot.model.advice import Act, instruct

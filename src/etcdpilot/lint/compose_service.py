@@ -9,7 +9,7 @@ from copy import replace
 import yaml
 
 from etcdpilot.libs.yaml_text import LOADER, require_small
-from etcdpilot.lint.manifests import child, items
+from etcdpilot.lint.yaml_files import child, items
 from etcdpilot.model.state.installed import StartFile
 
 Files = tuple[StartFile, ...]

@@ -5,10 +5,10 @@ from codecs import BOM_UTF8
 from collections.abc import Iterator
 
 from etcdpilot.libs.saved_text import encoding_of
+from etcdpilot.lint.etcd_starts import Texts
 from etcdpilot.lint.fragments import Fragment, FragmentKind
-from etcdpilot.lint.starts import Texts
 from etcdpilot.lint.texts import LOOKALIKE, Correction, Edit, LintFinding, Place
-from etcdpilot.lint.units import variables_in
+from etcdpilot.lint.unit_lines import variables_in
 from etcdpilot.lint.unparsed_lines import understood_lines
 from etcdpilot.model.advice import Advice, Command
 

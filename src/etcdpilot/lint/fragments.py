@@ -10,7 +10,7 @@ from enum import Enum
 from functools import cached_property
 
 from etcdpilot.libs.systemd_files import LINE_OF_VARIABLES as LINE_OF_VARIABLES
-from etcdpilot.lint.shell import Heredoc, Scanner
+from etcdpilot.lint.shell_commands import Heredoc, Scanner
 from etcdpilot.lint.texts import Document, Place, blank, masked, without_template_suffix
 from etcdpilot.model.etcd.etcd_options import option
 

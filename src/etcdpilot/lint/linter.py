@@ -13,16 +13,15 @@ from yaml import MappingNode, Node, SequenceNode
 
 from etcdpilot.lint import option_rules
 from etcdpilot.lint.certificate_rules import certificate_findings
+from etcdpilot.lint.checked_releases import Releases
 from etcdpilot.lint.client_rules import client_findings
+from etcdpilot.lint.etcd_starts import Texts, read
 from etcdpilot.lint.fragments import Fragment, FragmentKind
-from etcdpilot.lint.manifests import BrokenYamlError, items, parse, place_of, scalar
 from etcdpilot.lint.pod_rules import pod_findings
-from etcdpilot.lint.releases import Releases
-from etcdpilot.lint.settings import Setting, SettingSource
-from etcdpilot.lint.shell import Scanner
+from etcdpilot.lint.shell_commands import Scanner
 from etcdpilot.lint.shell_rules import shell_findings
 from etcdpilot.lint.start_rules import documents_of, releases_for, service_findings
-from etcdpilot.lint.starts import Texts, read
+from etcdpilot.lint.start_settings import Setting, SettingSource
 from etcdpilot.lint.texts import (
     FILLED_IN,
     ByPlace,
@@ -34,7 +33,8 @@ from etcdpilot.lint.texts import (
     edited,
     is_template,
 )
-from etcdpilot.lint.units import command_words, read_unit, variables_in
+from etcdpilot.lint.unit_lines import command_words, read_unit, variables_in
+from etcdpilot.lint.yaml_files import BrokenYamlError, items, parse, place_of, scalar
 from etcdpilot.model.errors import NamedRefusal
 from etcdpilot.model.etcd.etcd_options import option
 from etcdpilot.model.findings import Severity

@@ -8,9 +8,9 @@ from collections import Counter
 from collections.abc import Iterator
 from copy import replace
 
+from etcdpilot.lint.checked_releases import Releases, named
 from etcdpilot.lint.fragments import FragmentKind
-from etcdpilot.lint.releases import Releases, named
-from etcdpilot.lint.settings import EtcdStart, Setting, SettingSource
+from etcdpilot.lint.start_settings import EtcdStart, Setting, SettingSource
 from etcdpilot.lint.texts import Correction, Edit, LintFinding, Place
 from etcdpilot.lint.value_rules import GO_BOOLEANS
 from etcdpilot.model.advice import Act, instruct

@@ -6,12 +6,12 @@ from collections.abc import Iterator, Sequence
 from yaml import Node
 
 from etcdpilot.lint.cluster_rules import WAYS
-from etcdpilot.lint.containers import Container, WrittenMount
+from etcdpilot.lint.container_commands import Container, WrittenMount
+from etcdpilot.lint.etcd_starts import Texts
 from etcdpilot.lint.fragments import Fragment, FragmentKind
-from etcdpilot.lint.manifests import child, place_of, scalar
-from etcdpilot.lint.settings import EtcdStart, SettingSource
-from etcdpilot.lint.starts import Texts
+from etcdpilot.lint.start_settings import EtcdStart, SettingSource
 from etcdpilot.lint.texts import Correction, Edit, LintFinding, Place
+from etcdpilot.lint.yaml_files import child, place_of, scalar
 from etcdpilot.model.etcd.releases import KNOWN_BAD, without_flaws
 from etcdpilot.model.findings import Severity
 from etcdpilot.model.spec import containers

@@ -5,9 +5,9 @@ import re
 from collections.abc import Iterator
 from itertools import groupby, pairwise
 
+from etcdpilot.lint.checked_releases import Releases, failing, named
+from etcdpilot.lint.etcd_starts import ShellCommand, Texts
 from etcdpilot.lint.fragments import FragmentKind
-from etcdpilot.lint.releases import Releases, failing, named
-from etcdpilot.lint.starts import ShellCommand, Texts
 from etcdpilot.lint.texts import Document, Edit, LintFinding, Place
 from etcdpilot.model.advice import Advice, Command
 from etcdpilot.model.etcd.releases import choices, flaws_of, recommended, warnings_when_building

@@ -6,11 +6,11 @@ from collections.abc import Callable, Iterator
 from copy import replace
 
 from etcdpilot.lint import cluster_rules, option_rules, value_rules
+from etcdpilot.lint.checked_releases import Releases, failing, named
 from etcdpilot.lint.encoding_rules import saving_findings
+from etcdpilot.lint.etcd_starts import Texts
 from etcdpilot.lint.fragments import IN_YAML
-from etcdpilot.lint.releases import Releases, failing, named
-from etcdpilot.lint.settings import EtcdStart, Setting, SettingSource
-from etcdpilot.lint.starts import Texts
+from etcdpilot.lint.start_settings import EtcdStart, Setting, SettingSource
 from etcdpilot.lint.texts import Correction, Document, Edit, LintFinding, Place
 from etcdpilot.lint.unit_rules import unit_findings, variable_findings
 from etcdpilot.model.findings import Severity

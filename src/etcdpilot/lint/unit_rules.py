@@ -6,11 +6,11 @@ from collections import defaultdict
 from collections.abc import Iterator
 from math import inf
 
+from etcdpilot.lint.etcd_starts import Texts
 from etcdpilot.lint.fragments import LINE_OF_VARIABLES, Fragment, FragmentKind
-from etcdpilot.lint.settings import PLACEHOLDER, EtcdStart, SettingSource
-from etcdpilot.lint.starts import Texts
+from etcdpilot.lint.start_settings import PLACEHOLDER, EtcdStart, SettingSource
 from etcdpilot.lint.texts import Correction, Document, Edit, LintFinding, Place
-from etcdpilot.lint.units import Unit, UnitSetting, command_words, split_comment
+from etcdpilot.lint.unit_lines import Unit, UnitSetting, command_words, split_comment
 from etcdpilot.lint.value_rules import NUMBERS
 from etcdpilot.model.advice import Command
 from etcdpilot.model.etcd.etcd_option_table import OptionKind

@@ -6,12 +6,12 @@ from collections.abc import Iterable, Iterator, Sequence
 
 from msgspec import Struct
 
+from etcdpilot.lint.etcd_starts import Texts
 from etcdpilot.lint.fragments import Fragment, FragmentKind
-from etcdpilot.lint.manifests import BrokenYamlError
-from etcdpilot.lint.settings import AS_KEY, OF_MEMBERS
-from etcdpilot.lint.starts import Texts
+from etcdpilot.lint.start_settings import AS_KEY, OF_MEMBERS
 from etcdpilot.lint.texts import Document, LintFinding, Place
 from etcdpilot.lint.unread_sources import TOOLS, UnreadSource, UnreadSources
+from etcdpilot.lint.yaml_files import BrokenYamlError
 
 SEARCHING = ("grep", "sed", "awk", "pgrep")
 ABOUT_ETCD = re.compile("etcd|ETCD|(?:client|peer)-urls|initial-cluster")

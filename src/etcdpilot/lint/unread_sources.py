@@ -7,9 +7,13 @@ from contextlib import suppress
 
 from msgspec import Struct
 
-from etcdpilot.lint.containers import ETCD_IMAGE, SHELLS, Container, WrittenMount
+from etcdpilot.lint.container_commands import ETCD_IMAGE, SHELLS, Container, WrittenMount
+from etcdpilot.lint.etcd_starts import ShellCommand, Texts, starts_member
 from etcdpilot.lint.fragments import Fragment, FragmentKind
-from etcdpilot.lint.manifests import (
+from etcdpilot.lint.pod_rules import data_path
+from etcdpilot.lint.start_settings import EtcdStart, Setting, known
+from etcdpilot.lint.texts import TEMPLATE_PART, Document, Place, without_template_suffix
+from etcdpilot.lint.yaml_files import (
     BrokenYamlError,
     child,
     elements,
@@ -17,10 +21,6 @@ from etcdpilot.lint.manifests import (
     place_of,
     scalar,
 )
-from etcdpilot.lint.pod_rules import data_path
-from etcdpilot.lint.settings import EtcdStart, Setting, known
-from etcdpilot.lint.starts import ShellCommand, Texts, starts_member
-from etcdpilot.lint.texts import TEMPLATE_PART, Document, Place, without_template_suffix
 from etcdpilot.model.etcd.etcd_options import option
 from etcdpilot.model.spec import containers
 

@@ -5,9 +5,9 @@ from collections.abc import Iterator
 from contextlib import suppress
 from copy import replace
 
+from etcdpilot.lint.checked_releases import EVERY_LINE, Releases, failing, named
 from etcdpilot.lint.fragments import FragmentKind
-from etcdpilot.lint.releases import EVERY_LINE, Releases, failing, named
-from etcdpilot.lint.settings import EtcdStart, Setting, SettingSource
+from etcdpilot.lint.start_settings import EtcdStart, Setting, SettingSource
 from etcdpilot.lint.texts import Correction, LintFinding
 from etcdpilot.model.addresses import MemberUrl, is_address
 from etcdpilot.model.etcd.etcd_option_table import Option, OptionKind

@@ -20,7 +20,7 @@ from etcdpilot.model.addresses import MemberUrl, is_address
 from etcdpilot.model.errors import HostFailed
 from etcdpilot.model.reports.host_checks import Firewall, HostConditions, Link
 from etcdpilot.model.state.locks import printable
-from etcdpilot.observing.names import host_of
+from etcdpilot.observing.dns_lookups import host_of
 from etcdpilot.observing.probes import open_ports
 from etcdpilot.rendering.guard import guard_path
 

@@ -27,8 +27,13 @@ from etcdpilot.state import records
 from etcdpilot.state.directory import KeptPair, StateFolder
 from etcdpilot.state.passphrases import is_sealed
 from etcdpilot.state.record_types import PairRecords
-from etcdpilot.state.rotation import all_authorities, awaits_backup, beside_place, ended_rotation
-from etcdpilot.state.users import root_passwords
+from etcdpilot.state.rotation_authorities import (
+    all_authorities,
+    awaits_backup,
+    beside_place,
+    ended_rotation,
+)
+from etcdpilot.state.user_passwords import root_passwords
 
 if TYPE_CHECKING:
     from etcdpilot.model.spec.certificates import CertificateFacts
@@ -44,11 +49,11 @@ def remember_identity(identity: records.Identity) -> RecordedState:
 
 def remember(state: StateFolder, identity: records.Identity) -> RecordedState:
     """Everything that a plan needs."""
-    from etcdpilot.state.clients import issued_clients  # `status` needs none of these
-    from etcdpilot.state.consumer_restarts import paused_programs
+    from etcdpilot.state.consumer_records import paused_programs
+    from etcdpilot.state.issued_certificates import issued_clients  # `status` needs none of these
     from etcdpilot.state.restores import begun
     from etcdpilot.state.stopped_members import recorded_stops
-    from etcdpilot.state.watches import recorded_watches
+    from etcdpilot.state.watch_records import recorded_watches
 
     facts = operator(state)
     rollout = state.read(records.ROLLOUT)
@@ -282,7 +287,7 @@ def require_certificates(path: Path | str, text: str) -> None:
 def belong_together(state: StateFolder) -> bool:
     """Whether the operator's key belongs to its certificate. SpecError if one cannot be read."""
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
-    context.set_ciphers("ALL:@SECLEVEL=0")  # `pki.checks` reports weak keys
+    context.set_ciphers("ALL:@SECLEVEL=0")  # `pki.usage_checks` reports weak keys
     try:
         context.load_cert_chain(state.operator_certificate, state.operator_key)
     except ssl.SSLError as error:

@@ -29,7 +29,7 @@ from etcdpilot.model.moments import PastMoment
 from etcdpilot.model.reports.progress import metering
 from etcdpilot.model.spec.users import AuthObservation, RoleSpec
 from etcdpilot.model.state.restore_record import REGISTRY_PREFIX, Programs, RestoreSource
-from etcdpilot.observing.members.users import grant_of
+from etcdpilot.observing.members.etcd_users import grant_of
 from etcdpilot.state.store import FETCHED
 
 QUICK_TO_HASH = 8 << 20

@@ -35,7 +35,7 @@ from etcdpilot.pki.certificate_parser import (
     read_certificate,
     x509_name,
 )
-from etcdpilot.pki.keys import (
+from etcdpilot.pki.private_keys import (
     PrivateKey,
     key_pem,
     load_key,

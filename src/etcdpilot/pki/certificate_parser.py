@@ -17,7 +17,7 @@ from etcdpilot.libs.pem_text import PemError
 from etcdpilot.model.errors import SpecError
 from etcdpilot.model.spec.certificates import CertificateFacts, DistinguishedName, KeyKind, KeyUsage
 from etcdpilot.model.state.locks import printable
-from etcdpilot.pki.keys import PrivateKey, PublicKey, load_key, public_key_digest
+from etcdpilot.pki.private_keys import PrivateKey, PublicKey, load_key, public_key_digest
 
 NAME_PARTS = {
     "C": NameOID.COUNTRY_NAME,

@@ -15,7 +15,7 @@ from etcdpilot.model.plans.plans import PlanningInput, Refusal
 from etcdpilot.model.spec.cluster import ClusterSpec, MemberSpec
 from etcdpilot.model.spec.files import FileSpec
 from etcdpilot.model.spec.plan_phrases import Wording
-from etcdpilot.model.state.drift import Drift
+from etcdpilot.model.state.edited_objects import Drift
 from etcdpilot.model.state.observation import HostObservation
 from etcdpilot.model.state.recorded_state import LastRun, RecordedState
 from etcdpilot.model.state.rollout import ChangedMember

@@ -19,7 +19,7 @@ from etcdpilot.model.spec.pods import (
     pod_name,
 )
 from etcdpilot.model.spec.resources import ResourceName
-from etcdpilot.model.state.drift import Drift
+from etcdpilot.model.state.edited_objects import Drift
 from etcdpilot.model.state.observation import HostObservation
 from etcdpilot.model.state.recorded_state import RecordedState
 from etcdpilot.model.state.rollout import ChangedMember

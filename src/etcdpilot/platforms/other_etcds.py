@@ -14,7 +14,7 @@ from etcdpilot.model.spec.cluster import ClusterSpec, MemberSpec
 from etcdpilot.model.spec.managers import setting_aside
 from etcdpilot.model.state.observation import HostObservation, InstalledEtcd
 from etcdpilot.model.state.recorded_state import RecordedState
-from etcdpilot.platforms.ownership import belongs_to
+from etcdpilot.platforms.cluster_marks import belongs_to
 
 
 class InTheWay(Struct, frozen=True):

@@ -2,7 +2,7 @@
 
 from etcdpilot.model.spec.cluster import ClusterSpec, HostKind
 from etcdpilot.platforms.interface import Platform
-from etcdpilot.platforms.kubeadm import StaticPods
+from etcdpilot.platforms.kubeadm_platform import StaticPods
 from etcdpilot.platforms.local import LocalProcesses
 from etcdpilot.platforms.systemd import SystemdServices
 

@@ -12,9 +12,9 @@ from etcdpilot.model.spec.cluster import LIBRARIES, MemberSpec
 from etcdpilot.model.spec.files import FileSpec, Text
 from etcdpilot.model.state.observation import HostObservation
 from etcdpilot.model.state.recorded_state import RecordedState
+from etcdpilot.platforms.cluster_marks import belongs_to, has_adopted_data
 from etcdpilot.platforms.interface import BackupTimer
 from etcdpilot.platforms.on_hosts import HostPlatform
-from etcdpilot.platforms.ownership import belongs_to, has_adopted_data
 from etcdpilot.rendering.marker import controller_path
 from etcdpilot.rendering.options import Options, split, variable
 from etcdpilot.rendering.process_options import environment_options, flag_options, options_in_force

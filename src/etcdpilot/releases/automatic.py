@@ -23,12 +23,12 @@ from etcdpilot.files.permissions import is_trusted
 from etcdpilot.files.user_files import digest_of
 from etcdpilot.model.advice import Advice, Command, Remedy
 from etcdpilot.model.errors import EtcdpilotError, SpecError, install_command
-from etcdpilot.model.etcd.processors import FIRST_ARCHIVES
 from etcdpilot.model.etcd.releases import NEWEST, OLDEST_LINE, choices, is_suitable
+from etcdpilot.model.etcd.supported_processors import FIRST_ARCHIVES
 from etcdpilot.model.etcd.versions import Version
 from etcdpilot.model.spec.cluster import Archive
 from etcdpilot.releases import archives, packages
-from etcdpilot.releases.cache import cached_or_new
+from etcdpilot.releases.binary_cache import cached_or_new
 from etcdpilot.releases.downloads import MissingArchive, local_path, without_query
 from etcdpilot.releases.glibc import Glibc, require_glibc, runs_with
 from etcdpilot.releases.local_binaries import (

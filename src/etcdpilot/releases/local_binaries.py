@@ -19,7 +19,7 @@ from etcdpilot.files.environment import child_environment
 from etcdpilot.files.permissions import is_trusted, require_trusted
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import SpecError
-from etcdpilot.model.etcd.processors import CONSENT, consent_for
+from etcdpilot.model.etcd.supported_processors import CONSENT, consent_for
 from etcdpilot.model.etcd.versions import Version
 from etcdpilot.model.spec.cluster import ClusterSpec, Directory
 

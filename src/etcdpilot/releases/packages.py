@@ -20,7 +20,12 @@ from msgspec import Struct
 from etcdpilot.model.errors import SpecError
 from etcdpilot.model.etcd.versions import Version
 from etcdpilot.model.spec.cluster import Package
-from etcdpilot.releases.cache import cached_or_new, cached_programs, keep_programs, one_at_a_time
+from etcdpilot.releases.binary_cache import (
+    cached_or_new,
+    cached_programs,
+    keep_programs,
+    one_at_a_time,
+)
 from etcdpilot.releases.local_binaries import FROM_PACKAGES, LocalBinary
 from etcdpilot.releases.timeouts import LOOKING, Patience, run_program, size_of
 

@@ -32,6 +32,7 @@ from etcdpilot.model.spec.files import (
 from etcdpilot.model.spec.users import ROOT, Login, UserSpec
 from etcdpilot.model.state.recorded_state import RecordedState
 from etcdpilot.rendering.certificate_files import client_authority
+from etcdpilot.rendering.consumer_connections import ConsumerAccess
 from etcdpilot.rendering.consumer_settings import read_settings
 from etcdpilot.rendering.consumer_trust import (
     SYSTEM,
@@ -42,7 +43,6 @@ from etcdpilot.rendering.consumer_trust import (
     others_in,
     trusted_before,
 )
-from etcdpilot.rendering.consumers import ConsumerAccess
 
 Paths = tuple[str, str, str]  # CA, certificate, key
 

@@ -10,8 +10,8 @@ from typing import Any
 from urllib.parse import urlsplit
 
 from etcdpilot.model.spec.consumers import Program
+from etcdpilot.rendering.consumer_connections import FLAGS, ConsumerAccess
 from etcdpilot.rendering.consumer_flags import flag_value, with_flags
-from etcdpilot.rendering.consumers import FLAGS, ConsumerAccess
 
 BOM = "\ufeff"
 

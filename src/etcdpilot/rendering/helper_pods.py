@@ -36,7 +36,7 @@ from etcdpilot.rendering.pods import (
     token_mounts,
     token_secret,
 )
-from etcdpilot.rendering.stand_in import PLACE
+from etcdpilot.rendering.stand_in_options import PLACE
 
 HELPER = "helper"
 DRILL = "backup_drill"  # in the place of a member, which cannot have this name

@@ -32,8 +32,8 @@ HEX = re.compile(r"[0-9a-f]*")
 
 
 def controller_path(cluster: str) -> str:
-    """The note on a host about the machine that manages its cluster. `hosts/lock.py` writes it when
-    another one has taken over."""
+    """The note on a host about the machine that manages its cluster. `hosts/lock_on_host.py` writes
+    it when another one has taken over."""
     return f"/var/lib/etcdpilot/{cluster}.controller"
 
 

@@ -8,7 +8,7 @@ import json
 from collections.abc import Mapping
 from typing import Any
 
-from etcdpilot.model.etcd.processors import CONSENT, needs_consent
+from etcdpilot.model.etcd.supported_processors import CONSENT, needs_consent
 from etcdpilot.model.etcd.versions import Version
 from etcdpilot.model.member_refs import plain_name
 from etcdpilot.model.spec.cluster import ClusterSpec, MemberSpec

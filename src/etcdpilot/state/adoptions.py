@@ -12,7 +12,7 @@ from etcdpilot.files.permissions import make_directory
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.spec.users import ROOT
 from etcdpilot.state.directory import StateFolder, state_home
-from etcdpilot.state.users import kept_password, password_record, root_passwords
+from etcdpilot.state.user_passwords import kept_password, password_record, root_passwords
 
 VARIABLES = ("ETCDPILOT_PASSWORD", "ETCDCTL_PASSWORD")
 

@@ -21,7 +21,12 @@ from etcdpilot.model.state.operations import (
 )
 from etcdpilot.model.state.restore_record import Former
 from etcdpilot.model.state.rotation import Rotation, RotationPhase
-from etcdpilot.state.migrate import known_format, pending_writes, present_content, present_note
+from etcdpilot.state.format_versions import (
+    known_format,
+    pending_writes,
+    present_content,
+    present_note,
+)
 from etcdpilot.state.record_types import Family, Note, PairRecords, Record, Stored
 from etcdpilot.state.records import (
     AUTHORITIES,

@@ -20,10 +20,10 @@ from etcdpilot.libs.archives.formats import is_age
 from etcdpilot.model.advice import mention
 from etcdpilot.model.errors import Refused, SpecError
 from etcdpilot.model.state.operations import OpenOperation, OperationKind
-from etcdpilot.state.clients import with_own_serials
-from etcdpilot.state.consumer_restarts import note_paused, paused_programs
+from etcdpilot.state.consumer_records import note_paused, paused_programs
 from etcdpilot.state.directory import LockedState, StateFolder
-from etcdpilot.state.migrate import OLD_RECORDS, decrypt_old_export, is_old_export, migrate
+from etcdpilot.state.format_versions import OLD_RECORDS, decrypt_old_export, is_old_export, migrate
+from etcdpilot.state.issued_certificates import with_own_serials
 from etcdpilot.state.record_types import Family, file_record
 from etcdpilot.state.records import (
     BACKUP_KEY,
@@ -51,7 +51,7 @@ WRONG = "The passphrase is wrong, or the file was changed."
 
 def export_state(state: StateFolder, passphrase: str) -> bytes:
     """The encrypted state directory. Raises SpecError if there is nothing to export."""
-    from etcdpilot.libs.envelope.streams import with_passphrase
+    from etcdpilot.libs.envelope.sealed_streams import with_passphrase
 
     return with_passphrase(payload_of(state), passphrase)
 
@@ -102,7 +102,7 @@ def opened_export(data: bytes, passphrase: str, where: str) -> dict[str, bytes]:
 
 
 def _decrypted(data: bytes, passphrase: str, where: str) -> bytes:
-    from etcdpilot.libs.envelope.streams import NotOpened, without_passphrase
+    from etcdpilot.libs.envelope.sealed_streams import NotOpened, without_passphrase
 
     try:
         return without_passphrase(data, passphrase)

@@ -10,11 +10,11 @@ from etcdpilot.files.atomic_writes import write_private
 from etcdpilot.files.permissions import make_directory
 from etcdpilot.files.user_files import read_bytes
 from etcdpilot.libs.durable_files import rename_durably
-from etcdpilot.libs.envelope.keys import AgeIdentity
-from etcdpilot.libs.envelope.streams import NotOpened, sealed, unsealed
+from etcdpilot.libs.envelope.age_keys import AgeIdentity
+from etcdpilot.libs.envelope.sealed_streams import NotOpened, sealed, unsealed
 from etcdpilot.model.errors import SpecError
 from etcdpilot.model.inputs import STATE_EXPORT
-from etcdpilot.model.spec.shared_state import KEYS_VARIABLE
+from etcdpilot.model.spec.shared_state_settings import KEYS_VARIABLE
 from etcdpilot.state.directory import StateFolder
 from etcdpilot.state.export import exported_records, is_exported
 from etcdpilot.state.records import IDENTITY, PASSWORDS

@@ -8,7 +8,7 @@ from contextlib import contextmanager
 from datetime import datetime
 
 from etcdpilot.state.directory import LockedState, StateFolder
-from etcdpilot.state.migrate import known_format
+from etcdpilot.state.format_versions import known_format
 from etcdpilot.state.store import owner_of
 
 

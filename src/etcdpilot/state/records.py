@@ -1,7 +1,7 @@
 """Every record of a state directory: its name, its type, and what happens if it is damaged.
 
 A `Record` or a `Family` is written with the lock, and exported. A `Note` is neither. The notes of
-`upkeep run` are in `upkeep.py`, so that `status` does not import their types.
+`upkeep run` are in `upkeep_notes.py`, so that `status` does not import their types.
 """
 
 from collections.abc import Mapping
@@ -18,14 +18,14 @@ from etcdpilot.model.advice import Command, Remedy, mention
 from etcdpilot.model.errors import SpecError
 from etcdpilot.model.json_values import AwareTime
 from etcdpilot.model.member_refs import MemberName
-from etcdpilot.model.reports.stream import Recording
+from etcdpilot.model.reports.recording_notes import Recording
 from etcdpilot.model.spec.backups import BackupMark, FullerBackup, LastBackup, LastCopy
-from etcdpilot.model.spec.bootstrap import ResolvedBootstrap
+from etcdpilot.model.spec.discovered_members import ResolvedBootstrap
 from etcdpilot.model.spec.revocations import RevocationList
-from etcdpilot.model.state.consumer_restarts import ConsumerRestarts
 from etcdpilot.model.state.generations import Generation
 from etcdpilot.model.state.locks import Controller
 from etcdpilot.model.state.operations import OpenOperation
+from etcdpilot.model.state.owed_restarts import ConsumerRestarts
 from etcdpilot.model.state.recorded_state import IssuedClient, LastRun, LostHost, OpenWatches
 from etcdpilot.model.state.restore_record import Former, GivenUpCopy, Restore, Unpacked
 from etcdpilot.model.state.rollout import Rollout
@@ -52,7 +52,7 @@ class Identity(Struct, frozen=True):
 
 
 class StateFormat(Struct, frozen=True):
-    """Says in which form the other records are stored: see `migrate.py`."""
+    """Says in which form the other records are stored: see `format_versions.py`."""
 
     format: int
 

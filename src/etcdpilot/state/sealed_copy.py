@@ -36,7 +36,7 @@ OTHER_KEY = "This key does not belong to the recovery key in the cluster file."
 
 def new_key() -> tuple[str, str]:
     """A private key, and its public key for the cluster file; both as text."""
-    from etcdpilot.libs.envelope.keys import new_identity, public_key_of
+    from etcdpilot.libs.envelope.age_keys import new_identity, public_key_of
 
     private = new_identity()
     return private, public_key_of(private)
@@ -76,7 +76,7 @@ def private_key_for(public: str, given: str) -> str:
 def _age_payload(copy: bytes, private: str) -> bytes | None:
     import pyrage
 
-    from etcdpilot.libs.envelope.keys import identities_in
+    from etcdpilot.libs.envelope.age_keys import identities_in
 
     try:
         return pyrage.decrypt(copy, identities_in(private))
@@ -93,7 +93,7 @@ def seal_state(state: StateFolder, public: str) -> bytes:
     if is_for_age(public):
         import pyrage
 
-        from etcdpilot.libs.envelope.keys import recipient_of
+        from etcdpilot.libs.envelope.age_keys import recipient_of
 
         return pyrage.encrypt(payload, [recipient_of(public)])
     head = MAGIC + str(state.read(CONTROLLER).generation).encode() + b"\n"

@@ -18,11 +18,11 @@ from itertools import pairwise
 
 from msgspec import Struct
 
-from etcdpilot.libs.envelope.keys import AgeIdentity
+from etcdpilot.libs.envelope.age_keys import AgeIdentity
+from etcdpilot.libs.envelope.sealed_streams import NotOpened, sealed, unsealed
 from etcdpilot.libs.envelope.signatures import is_signed_by, new_signing_key, sign
-from etcdpilot.libs.envelope.streams import NotOpened, sealed, unsealed
 from etcdpilot.model.json_values import from_json, to_json
-from etcdpilot.model.reports.shared_state import StateVersion
+from etcdpilot.model.reports.shared_state_results import StateVersion
 from etcdpilot.state.export import is_exported
 
 FORMAT = 1

@@ -5,8 +5,8 @@ from pathlib import Path
 
 from etcdpilot.model.advice import Advice, Command, Remedy, mention
 from etcdpilot.model.errors import EtcdpilotError, SpecError
-from etcdpilot.model.reports.shared_state import StateVersion
-from etcdpilot.model.spec.shared_state import KEYS_VARIABLE
+from etcdpilot.model.reports.shared_state_results import StateVersion
+from etcdpilot.model.spec.shared_state_settings import KEYS_VARIABLE
 from etcdpilot.model.store_errors import StateUnavailable
 from etcdpilot.model.units import time_text
 

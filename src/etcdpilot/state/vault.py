@@ -11,11 +11,11 @@ from functools import cached_property, lru_cache, partial
 
 from msgspec import Struct
 
-from etcdpilot.libs.envelope.keys import AgeIdentity
-from etcdpilot.libs.envelope.streams import NotOpened, WrongKey
+from etcdpilot.libs.envelope.age_keys import AgeIdentity
+from etcdpilot.libs.envelope.sealed_streams import NotOpened, WrongKey
 from etcdpilot.model.errors import HostFailed, SpecError
-from etcdpilot.model.reports.shared_state import StateVersion
-from etcdpilot.model.spec.shared_state import SharedStateSpec
+from etcdpilot.model.reports.shared_state_results import StateVersion
+from etcdpilot.model.spec.shared_state_settings import SharedStateSpec
 from etcdpilot.model.store_errors import StoreBusy
 from etcdpilot.state import shared_problems as problems
 from etcdpilot.state.last_copy import LocalCopy

@@ -16,14 +16,14 @@ from typing import TYPE_CHECKING, Any
 
 from msgspec import Struct
 
-from etcdpilot.clusterfile.local_cluster import LocalClusterOptions
+from etcdpilot.clusterfile.local_cluster_file import LocalClusterOptions
 from etcdpilot.etcd.client import TIMEOUT_SECONDS
 from etcdpilot.etcd.transport.channels import Tls
 from etcdpilot.hosts.local import LocalHost
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import ClusterFailed
 from etcdpilot.model.spec.cluster import ClusterSpec
-from etcdpilot.releases.etcdctl import EtcdctlConnection, environment_for, find_etcdctl
+from etcdpilot.releases.etcdctl_program import EtcdctlConnection, environment_for, find_etcdctl
 from etcdpilot.state.directory import StateFolder
 from etcdpilot.testing.content import Content, read_content, remove_the_rest, restore_keys
 

@@ -32,12 +32,12 @@ from etcdpilot.model.spec.upkeep_policy import AutomaticChange
 from etcdpilot.releases.downloads import local_path
 from etcdpilot.releases.local_binaries import PROGRAMS
 from etcdpilot.state.directory import StateFolder
-from etcdpilot.state.upkeep import drop_proposal
+from etcdpilot.state.upkeep_notes import drop_proposal
 from etcdpilot.workflows.change.interface import Change
 from etcdpilot.workflows.change.other_identity import require_known_identity
 from etcdpilot.workflows.change.outdated_copies import if_current
 from etcdpilot.workflows.change.plan_loop import outdated_plan, plan_if_allowed
-from etcdpilot.workflows.commands import changes
+from etcdpilot.workflows.commands import command_changes
 from etcdpilot.workflows.context import cluster_context, cluster_file
 from etcdpilot.workflows.context.cluster import Cluster
 
@@ -90,7 +90,7 @@ async def make_plan(
     # Opening the folder again would ask the store again, and fall back to the last copy.
     state: StateFolder | Path = records if chosen.wanted.state else chosen.state
     async with cluster_context.open_cluster(chosen.wanted, state, chosen.warnings) as context:
-        change = replace(changes.apply(), waived=waived)
+        change = replace(command_changes.apply(), waived=waived)
         context = change.on_its_terms(context)
         found, newest = await if_current(context, plan_if_allowed(context, change))
         await require_known_identity(context)

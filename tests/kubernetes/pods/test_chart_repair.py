@@ -87,7 +87,7 @@ def test_a_removed_member_joins_although_the_repair_is_killed(namespace: Namespa
     remove_member(release, 2)
     release.first_finding("The pod etcd-2")
     kill_repair(release, "drivers.chart_pods:ChartPods.renew")
-    kill_repair(release, "etcd.api.cluster:ClusterService.add")
+    kill_repair(release, "etcd.api.member_list:ClusterService.add")
     kill_repair(release, "hosts.data_directory.member_data:MemberData.begin_anew")
     assert "Repaired" in release.repair().stdout
     release.require_upgradable()

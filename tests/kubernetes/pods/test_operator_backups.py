@@ -8,7 +8,7 @@ from collections.abc import Iterator
 
 import pytest
 
-from etcdpilot.libs.envelope.keys import new_identity, public_key_of
+from etcdpilot.libs.envelope.age_keys import new_identity, public_key_of
 from lab.hosts.installations.operated import OPERATOR, Operated, backup_section
 from lab.hosts.kubernetes.playground import Playground
 from lab.support.extent import only_long

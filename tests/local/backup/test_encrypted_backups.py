@@ -20,9 +20,9 @@ import yaml
 
 from etcdpilot.backups.catalogue import manifest_bytes
 from etcdpilot.backups.keyring import Sealing, signed
-from etcdpilot.libs.envelope.keys import new_identity, public_key_of
+from etcdpilot.libs.envelope.age_keys import new_identity, public_key_of
+from etcdpilot.libs.envelope.sealed_streams import sealed
 from etcdpilot.libs.envelope.signatures import new_signing_key
-from etcdpilot.libs.envelope.streams import sealed
 from etcdpilot.libs.snapshot.values import Manifest
 from etcdpilot.state.records import SigningKey
 from lab.support.etcd_versions import every_line

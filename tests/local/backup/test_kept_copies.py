@@ -2,7 +2,7 @@
 
 import pytest
 
-from etcdpilot.libs.envelope.keys import new_identity, public_key_of
+from etcdpilot.libs.envelope.age_keys import new_identity, public_key_of
 from lab.support.extent import LONG
 from tests.local.backup.saved_clusters import NEWEST, RUN, saved, up
 from tests.local.restoring import Restoring

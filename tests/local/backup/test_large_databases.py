@@ -10,7 +10,7 @@ from pathlib import Path
 
 import pytest
 
-from etcdpilot.backups.directory import DirectoryStore
+from etcdpilot.backups.directory_store import DirectoryStore
 from etcdpilot.backups.member_comparison import sampled_keys
 from etcdpilot.backups.verification import snapshot_named
 from etcdpilot.model.etcd.comparison import LARGEST_TO_HASH

@@ -11,7 +11,7 @@ from contextlib import suppress
 
 import pytest
 
-from etcdpilot.backups.directory import DirectoryStore
+from etcdpilot.backups.directory_store import DirectoryStore
 from etcdpilot.backups.verification import snapshot_named
 from lab.support.local.changing import KILLED, Cluster
 

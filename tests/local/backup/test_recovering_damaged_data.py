@@ -14,7 +14,7 @@ from pathlib import Path
 import pytest
 
 from etcdpilot.etcd.client import CoreClient
-from etcdpilot.libs.envelope.keys import new_identity, public_key_of
+from etcdpilot.libs.envelope.age_keys import new_identity, public_key_of
 from etcdpilot.libs.wal.frames import records
 from lab.support.etcd_versions import Etcd, every_line
 from lab.support.extent import LONG, only_long
@@ -244,7 +244,7 @@ def test_the_only_member_gets_all_keys_back_although_the_recovery_is_killed(
 
 WITH_DROPPED_KEY = """
 import runpy
-from etcdpilot.libs.salvage.history import RecordHistory
+from etcdpilot.libs.salvage.revision_history import RecordHistory
 items = RecordHistory.items
 RecordHistory.items = lambda self: (each for each in items(self) if b"/app/001" not in each[1])
 runpy.run_module("etcdpilot", run_name="__main__")

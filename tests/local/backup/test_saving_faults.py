@@ -18,11 +18,11 @@ from unittest.mock import Mock
 
 import pytest
 
-from etcdpilot.backups import save
+from etcdpilot.backups import saving
 from etcdpilot.backups.catalogue import fetched
-from etcdpilot.backups.directory import DirectoryStore
+from etcdpilot.backups.directory_store import DirectoryStore
 from etcdpilot.backups.plain_snapshot import BackupInput
-from etcdpilot.backups.save import save_to_file, save_to_store
+from etcdpilot.backups.saving import save_to_file, save_to_store
 from etcdpilot.backups.verification import backups, judge
 from etcdpilot.etcd.cluster_connection import ClusterConnection
 from etcdpilot.libs.snapshot.values import Expected
@@ -42,10 +42,10 @@ if not usual_binaries():
 DYING_SAVE = """
 import asyncio, os, signal, sys
 from pathlib import Path
-from etcdpilot.backups.save import save_to_store
+from etcdpilot.backups.saving import save_to_store
 from etcdpilot.etcd.cluster_connection import ClusterConnection
 from etcdpilot.observing.clock import SystemClock
-from etcdpilot.backups.directory import DirectoryStore
+from etcdpilot.backups.directory_store import DirectoryStore
 
 left = int(sys.argv[3])
 def dying(name):
@@ -191,7 +191,7 @@ async def test_a_full_disk_is_reported_and_older_backups_are_kept(
             resource.setrlimit(resource.RLIMIT_FSIZE, before)
         with monkeypatch.context() as patched, pytest.raises(HostFailed, match="could not be"):
             full = OSError(errno.ENOSPC, "No space left on device")
-            patched.setattr(save, "write_private", Mock(side_effect=full))
+            patched.setattr(saving, "write_private", Mock(side_effect=full))
             await save_to_file(connection, "a", "dev", tmp_path / "file.db", SystemClock())
         assert await count_complete_backups(store) == 1
         assert not (tmp_path / "file.db").exists() and not (tmp_path / "file.json").exists()
@@ -200,7 +200,7 @@ async def test_a_full_disk_is_reported_and_older_backups_are_kept(
 
 
 async def test_a_verification_that_outlasts_the_download_shows_its_bytes(tmp_path, monkeypatch):
-    verify, is_shown, shown = save.verify, threading.Event(), []
+    verify, is_shown, shown = saving.verify, threading.Event(), []
 
     def slow_verify(*words, **more):
         verdict = verify(*words, **more)
@@ -214,8 +214,8 @@ async def test_a_verification_that_outlasts_the_download_shows_its_bytes(tmp_pat
             is_shown.set()
 
     has_read = threading.Event()
-    monkeypatch.setattr(save, "verify", slow_verify)
-    monkeypatch.setattr(save, "report", note)
+    monkeypatch.setattr(saving, "verify", slow_verify)
+    monkeypatch.setattr(saving, "report", note)
     async with one_member(usual_binaries()[-1], tmp_path) as member:
         await fill_in_bulk(member.client, 1000, 1000)
         connection = connection_to(member)

@@ -11,7 +11,7 @@ import pytest
 
 from etcdpilot import SyncClient
 from etcdpilot.clusterfile.edit import set_option
-from etcdpilot.libs.envelope.keys import new_identity, public_key_of
+from etcdpilot.libs.envelope.age_keys import new_identity, public_key_of
 from lab.support.etcd_versions import all_versions
 from lab.support.extent import only_long
 from lab.support.local.changing import KILLED, Cluster

@@ -9,7 +9,7 @@ from pathlib import Path
 
 import pytest
 
-from etcdpilot.backups.directory import DirectoryStore
+from etcdpilot.backups.directory_store import DirectoryStore
 from etcdpilot.backups.interface import SnapshotStore
 from lab.support.local.real_stores import Azurite, azurite, minio
 from lab.support.local.s3_server import S3Server, s3_server

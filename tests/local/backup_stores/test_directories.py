@@ -13,15 +13,15 @@ from typing import Any
 
 import pytest
 
-from etcdpilot.backups import directory
+from etcdpilot.backups import directory_store
 from etcdpilot.backups.catalogue import fetched, list_backups, manifest_bytes
-from etcdpilot.backups.directory import DirectoryStore
+from etcdpilot.backups.directory_store import DirectoryStore
 from etcdpilot.backups.interface import AlreadyThere, StoreFailed, read_all
 from etcdpilot.backups.keyring import Sealing
 from etcdpilot.backups.staged_backup import drafts_in
 from etcdpilot.backups.verification import snapshot_named
 from etcdpilot.files.write_behind import WriteBehind
-from etcdpilot.hosts.scripts.snapshots import Receiver
+from etcdpilot.hosts.scripts.timer_snapshots import Receiver
 from etcdpilot.model.errors import EtcdpilotError
 from tests.local.backup_stores.saving import save
 from tests.unit.backups.sample_manifest import MANIFEST, TAKEN
@@ -202,7 +202,7 @@ async def test_backups_can_be_read_from_a_directory_that_is_mounted_read_only(
     def read_only(_: Path) -> None:
         raise OSError(errno.EROFS, "Read-only file system")
 
-    monkeypatch.setattr(directory, "make_directory", read_only)
+    monkeypatch.setattr(directory_store, "make_directory", read_only)
     async with fetched(store, "prod/a.db") as copy:
         assert copy.read_bytes() == b"x"
 

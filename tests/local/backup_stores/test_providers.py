@@ -18,7 +18,7 @@ from etcdpilot.backups.catalogue import list_backups
 from etcdpilot.backups.interface import AlreadyThere, NoBucket, StoreFailed, read_all
 from etcdpilot.backups.store_urls import open_store
 from etcdpilot.cli.main import main
-from etcdpilot.console.results.backups import pruned_text
+from etcdpilot.console.results.backup_output import pruned_text
 from etcdpilot.libs.snapshot.values import RetentionPolicy
 from etcdpilot.model.errors import SpecError
 from etcdpilot.model.store_errors import StoreSilent

@@ -10,7 +10,7 @@ from etcdpilot.backups.catalogue import backups
 from etcdpilot.backups.interface import StoreFailed
 from etcdpilot.backups.plain_snapshot import NoSnapshot
 from etcdpilot.backups.verification import snapshot_named
-from etcdpilot.console.results.backups import backups_document, backups_text
+from etcdpilot.console.results.backup_output import backups_document, backups_text
 from etcdpilot.libs.snapshot.values import RetentionPolicy
 from etcdpilot.workflows.backup.prune import prune
 from tests.local.backup_stores.saving import manifest_of, needs_azurite, save, store_on

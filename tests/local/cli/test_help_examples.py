@@ -10,12 +10,12 @@ from datetime import UTC, datetime
 import pytest
 import yaml
 
-from etcdpilot.libs.envelope.keys import public_key_of
+from etcdpilot.libs.envelope.age_keys import public_key_of
 from etcdpilot.libs.envelope.signatures import new_signing_key
 from etcdpilot.model.findings import Finding
 from etcdpilot.model.reports.maintenance import OpenProblem, Task, Trouble
 from etcdpilot.state.directory import StateFolder
-from etcdpilot.state.upkeep import TASKS
+from etcdpilot.state.upkeep_notes import TASKS
 from lab.support.extent import only_long
 from tests.support.help_examples import run_examples
 from tests.support.outside_ca import OutsideCa

@@ -6,7 +6,7 @@ import subprocess
 import sys
 
 FOR_CHANGES = {"asyncssh", "pydantic", "rich", "sqlite3", "etcdpilot.applying.executor"}
-FOR_DOCTOR = {"cryptography.x509", "etcdpilot.planning", "etcdpilot.rendering.consumers"}
+FOR_DOCTOR = {"cryptography.x509", "etcdpilot.planning", "etcdpilot.rendering.consumer_connections"}
 UNUSED = (
     ("kv get key", FOR_DOCTOR | {"cryptography", "etcdpilot.workflows.context.external"}),
     ("status", FOR_DOCTOR),

@@ -27,15 +27,15 @@ from etcdpilot.model.spec.cluster import Directory
 from etcdpilot.model.spec.consumers import ConsumerSpec, Program
 from etcdpilot.model.spec.logins import HostKeys, Ssh
 from etcdpilot.model.spec.users import Login, UserSpec
-from etcdpilot.observing.installed.consumer_files import look_at_consumer
+from etcdpilot.observing.installed.consumer_host_files import look_at_consumer
 from etcdpilot.releases import local_binaries
 from etcdpilot.releases.binaries import checked_directory
-from etcdpilot.releases.etcdctl import find_etcdctl
+from etcdpilot.releases.etcdctl_program import find_etcdctl
 from etcdpilot.releases.local_binaries import HERE, named, on_path
 from etcdpilot.rendering.consumer_commands import check_command
 from etcdpilot.state.directory import StateFolder
-from etcdpilot.state.users import password_of, password_path, provide_password
-from etcdpilot.workflows.clients.etcdctl import own_environment
+from etcdpilot.state.user_passwords import password_of, password_path, provide_password
+from etcdpilot.workflows.clients.etcdctl_run import own_environment
 from etcdpilot.workflows.context.cluster import Cluster
 from etcdpilot.workflows.timers import jobs
 from etcdpilot.workflows.timers.jobs import require_files_of_root

@@ -10,9 +10,9 @@ from functools import partial
 from pathlib import Path
 from typing import Any
 
-from etcdpilot.features.confd.log import ConfdLog
+from etcdpilot.features.confd.confd_log import ConfdLog
+from etcdpilot.features.confd.confd_settings import ConfdSettings
 from etcdpilot.features.confd.loops import Confd, HistoryLost, KeyUpdate, State, covers
-from etcdpilot.features.confd.settings import ConfdSettings
 from etcdpilot.features.confd.templates.world import TemplateEnvironment
 
 

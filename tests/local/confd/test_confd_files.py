@@ -12,9 +12,9 @@ from pathlib import Path
 
 import pytest
 
+from etcdpilot.features.confd.confd_settings import read_flags
 from etcdpilot.features.confd.program import settings_of
 from etcdpilot.features.confd.resource_update import Staged
-from etcdpilot.features.confd.settings import read_flags
 from etcdpilot.model.errors import Refused, SpecError
 from lab.support import waits
 from lab.support.extent import only_long

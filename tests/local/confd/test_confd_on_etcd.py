@@ -24,9 +24,9 @@ import pytest
 
 from etcdpilot.etcd.client import CoreClient
 from etcdpilot.etcd.errors import EtcdError
-from etcdpilot.features.confd.log import ConfdLog
+from etcdpilot.features.confd.confd_log import ConfdLog
+from etcdpilot.features.confd.confd_settings import ConfdSettings
 from etcdpilot.features.confd.loops import Confd, EtcdSource, HistoryLost
-from etcdpilot.features.confd.settings import ConfdSettings
 from etcdpilot.features.confd.templates.world import TemplateEnvironment
 from lab.support.local.etcd_clients import leader_of, tls_of
 from lab.support.local.raw_etcd import RawCluster, found_binaries

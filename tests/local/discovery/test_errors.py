@@ -14,7 +14,7 @@ from pathlib import Path
 import pytest
 import trustme
 
-from etcdpilot.observing.starts.causes import cause_in
+from etcdpilot.observing.starts.logged_causes import cause_in
 from lab.support.etcd_versions import Etcd, every_line
 from lab.support.extent import LONG, only_long
 from lab.support.local.raw_etcd import free_ports

@@ -10,9 +10,9 @@ from pathlib import Path
 
 import pytest
 
-from etcdpilot.features.discovery import registry, request_handler, service
-from etcdpilot.features.discovery.registry import Registry
+from etcdpilot.features.discovery import request_handler, service, token_registry
 from etcdpilot.features.discovery.request_handler import DiscoveryHandler, DiscoveryRequest
+from etcdpilot.features.discovery.token_registry import Registry
 from etcdpilot.model.errors import Refused
 
 BASE = "http://10.0.0.9:2381"
@@ -42,7 +42,7 @@ def test_tokens_are_not_kept_where_other_users_can_change_them(tmp_path: Path) -
 async def test_too_many_tokens_are_refused_until_old_ones_are_forgotten(
     kept: Registry, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(registry, "MOST_TOKENS", 3)
+    monkeypatch.setattr(token_registry, "MOST_TOKENS", 3)
     desk = DiscoveryHandler(kept, BASE)
     made = [(await desk.answer(asked("/new"))).body.decode() for _ in range(3)]
     assert len(set(made)) == 3

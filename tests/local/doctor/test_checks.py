@@ -14,8 +14,8 @@ from etcdpilot.etcd.errors import Denied
 from etcdpilot.hosts.setup.measurements import MEASURE, measured
 from etcdpilot.model.errors import Refused
 from etcdpilot.model.etcd.answers import Access
-from etcdpilot.workflows.doctor import performance
-from etcdpilot.workflows.doctor.performance import PREFIX, measure_performance
+from etcdpilot.workflows.doctor import performance_check
+from etcdpilot.workflows.doctor.performance_check import PREFIX, measure_performance
 from lab.support.local.raw_etcd import RawCluster, usual_binaries
 
 
@@ -33,7 +33,7 @@ async def test_a_measurement_has_all_times_and_leaves_no_keys(
         assert (await client.kv.range(PREFIX, prefix=True)).count == 0
         assert await client.leases.list() == ()
 
-        monkeypatch.setattr(performance, "BUSY", 5)
+        monkeypatch.setattr(performance_check, "BUSY", 5)
 
         async def write_a_lot() -> None:
             while True:

@@ -13,7 +13,7 @@ from etcdpilot.etcd import etcd_pb2 as pb
 from etcdpilot.etcd.api.txn import Put
 from etcdpilot.etcd.cluster_connection import ClientConfig
 from etcdpilot.model.selection import Selection
-from etcdpilot.observing.keys.contents import all_pages
+from etcdpilot.observing.keys.key_scan import all_pages
 from lab.generators.doctor.real_faults import client_of, settled
 from lab.support.local.raw_etcd import RawCluster, usual_binaries
 from lab.support.waits import until
@@ -64,7 +64,7 @@ async def watchers(url, count):
 
 @needs_ss
 async def test_leaked_watchers_are_counted_and_end_with_their_client(etcd, folder, monkeypatch):
-    monkeypatch.setattr("etcdpilot.diagnosing.client_side.clients.MANY_WATCHERS", 500)
+    monkeypatch.setattr("etcdpilot.diagnosing.client_side.client_load_rules.MANY_WATCHERS", 500)
     _, url = etcd
 
     async def leaks():

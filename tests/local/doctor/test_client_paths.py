@@ -20,15 +20,15 @@ from etcdpilot.etcd.endpoints import Endpoint
 from etcdpilot.etcd.errors import OutOfSpace
 from etcdpilot.etcd.http_session import HttpSession
 from etcdpilot.etcd.transport.channels import Tls
-from etcdpilot.etcd.v2.v2_api import FORM
+from etcdpilot.etcd.v2.v2_client import FORM
 from etcdpilot.model.etcd.gateway import is_off_by_default
 from etcdpilot.model.etcd.v2_api import V2Store, serves_v2
 from etcdpilot.model.etcd.versions import Version
 from etcdpilot.model.findings import Severity
 from etcdpilot.model.knowledge import Known
-from etcdpilot.model.reports.client_paths import GatewayState
-from etcdpilot.observing.installed import consumers
-from etcdpilot.observing.members.client_paths import http_apis
+from etcdpilot.model.reports.client_path_results import GatewayState
+from etcdpilot.observing.installed import local_consumers
+from etcdpilot.observing.members.client_path_probes import http_apis
 from lab.generators.doctor.fault_causes import PASSWORD, with_users
 from lab.generators.doctor.real_faults import client_of, diagnosed, settled
 from lab.support.etcd_versions import every_line
@@ -218,8 +218,8 @@ async def test_a_client_port_without_certificates_is_seen_despite_a_configuratio
 
 async def test_patroni_with_the_section_of_the_v2_api_is_named(tmp_path, monkeypatch):
     file = tmp_path / "patroni.yml"
-    monkeypatch.setattr(consumers, "PATRONI", (str(file),))
-    monkeypatch.setattr(consumers, "FILES", (str(file),))
+    monkeypatch.setattr(local_consumers, "PATRONI", (str(file),))
+    monkeypatch.setattr(local_consumers, "FILES", (str(file),))
     async with lone(release(), tmp_path) as cluster:
         await ready(cluster)
         file.write_text(f"etcd:\n  hosts: 127.0.0.1:{cluster.members['a'].client_port}\n")

@@ -20,7 +20,7 @@ from etcdpilot.etcd.client import CoreClient
 from etcdpilot.etcd.cluster_connection import ClusterConnection, TlsCredentials
 from etcdpilot.etcd.transport.channels import Tls
 from etcdpilot.model.etcd.answers import Access
-from etcdpilot.observing.members.external import find_cluster
+from etcdpilot.observing.members.external_endpoints import find_cluster
 from etcdpilot.workflows.change.key_lock import KEY
 from lab.support.crash_injection import WITH_CRASH
 from lab.support.extent import LONG

@@ -13,9 +13,9 @@ from etcdpilot.etcd.cluster_connection import ClientConfig
 from etcdpilot.etcd.endpoints import Endpoint
 from etcdpilot.etcd.errors import Rejected
 from etcdpilot.etcd.http_session import get
-from etcdpilot.model.etcd.metrics import METRICS
-from etcdpilot.observing.installed.consumers import API_SERVER
-from etcdpilot.observing.probes.metrics import WANTED
+from etcdpilot.model.etcd.metric_table import METRICS
+from etcdpilot.observing.installed.local_consumers import API_SERVER
+from etcdpilot.observing.probes.http_pages import WANTED
 from etcdpilot.workflows.doctor import found_hosts
 from lab.generators.doctor.real_faults import client_of, settled
 from lab.support.extent import only_long

@@ -9,7 +9,7 @@ from etcdpilot.etcd.errors import Failure
 from etcdpilot.etcd.transport.calls import Calls
 from etcdpilot.etcd.transport.failures import error_of
 from etcdpilot.etcd.transport.methods import AUTHENTICATE
-from etcdpilot.observing.members.evidence import look_at_members
+from etcdpilot.observing.members.member_evidence import look_at_members
 from etcdpilot.workflows.context.external import open_endpoints
 from lab.support.extent import only_long
 from lab.support.local.changing import Cluster

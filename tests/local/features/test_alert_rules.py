@@ -10,7 +10,7 @@ from typing import Any
 import pytest
 import yaml
 
-from etcdpilot.features.monitor.rules import rules_document
+from etcdpilot.features.monitor.alert_rules import rules_document
 from etcdpilot.features.monitor.scrape_config import MonitoredCluster, Target
 from lab.support.extent import only_long
 from tests.local.prometheus import needs_prometheus, promtool

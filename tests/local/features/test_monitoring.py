@@ -14,7 +14,7 @@ from pathlib import Path
 import pytest
 import yaml
 
-from etcdpilot.features.monitor.rules import TOLERATED, VOTERS
+from etcdpilot.features.monitor.alert_rules import TOLERATED, VOTERS
 from lab.generators.doctor.real_faults import FAULTS, RealFault, client_of, settled
 from lab.support.extent import WRITES_PER_SECOND, only_long
 from lab.support.injection import inject

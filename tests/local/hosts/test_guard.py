@@ -21,7 +21,7 @@ from etcdpilot.clusterfile.load import load
 from etcdpilot.libs.identifiers import as_hex, cluster_id, member_id
 from etcdpilot.model.reports.starts import StartFault
 from etcdpilot.model.state.observation import Marker
-from etcdpilot.observing.starts.causes import cause_of
+from etcdpilot.observing.starts.logged_causes import cause_of
 from etcdpilot.rendering.guard import GUARD, guard_text
 from etcdpilot.rendering.marker import marker_text
 from etcdpilot.rendering.unit import env_file

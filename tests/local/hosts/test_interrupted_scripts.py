@@ -11,11 +11,11 @@ import pytest
 
 from etcdpilot.hosts.data_directory import own_data
 from etcdpilot.hosts.data_directory.data import look_at_data
-from etcdpilot.hosts.lock import NO_CHECK
-from etcdpilot.hosts.scripts import uninstall, write
+from etcdpilot.hosts.lock_on_host import NO_CHECK
+from etcdpilot.hosts.scripts import uninstall, write_files
 from etcdpilot.hosts.scripts.uninstall import FREE, Installation
-from etcdpilot.hosts.scripts.write import KEEP_ORIGINALS, MOVE_ASIDE, WRITE
-from etcdpilot.hosts.setup.install import FINISH, RECEIVE
+from etcdpilot.hosts.scripts.write_files import KEEP_ORIGINALS, MOVE_ASIDE, WRITE
+from etcdpilot.hosts.setup.install_etcd import FINISH, RECEIVE
 from etcdpilot.model.spec.files import FileToWrite
 from tests.local.another_user import as_root
 
@@ -34,7 +34,7 @@ def units(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
     """A folder in the place of /etc/systemd/system."""
     folder = tmp_path / "units"
     folder.mkdir()
-    for module in (write, uninstall):
+    for module in (write_files, uninstall):
         monkeypatch.setattr(module, "UNITS", str(folder))
     return folder
 
@@ -58,8 +58,8 @@ def test_units_and_settings_of_others_are_kept_each_time_they_are_written_again(
     for number in (1, 2):
         unit.write_text(f"{THEIRS}# {number}")
         setting.write_text(f"ExecStart=/bin/etcd{number}")
-        sent = b"".join(write.stream(new))
-        assert run(on(units, WRITE), *write.arguments(new, ""), sent=sent) == ""
+        sent = b"".join(write_files.stream(new))
+        assert run(on(units, WRITE), *write_files.arguments(new, ""), sent=sent) == ""
     assert texts(units) == {
         "etcd.service": OURS,
         "etcd.service.before-etcdpilot": f"{THEIRS}# 2",
@@ -178,7 +178,10 @@ def test_a_repeated_takeover_keeps_the_original_and_destroy_puts_it_back(units: 
     new = [FileToWrite(str(key), 0o600, "root", b"ours")]
     for _ in range(2):
         assert run(KEEP_ORIGINALS, unit, key, units / "missing") == ""
-        assert run(WRITE, *write.arguments(new, ""), sent=b"".join(write.stream(new))) == ""
+        assert (
+            run(WRITE, *write_files.arguments(new, ""), sent=b"".join(write_files.stream(new)))
+            == ""
+        )
     assert texts(units) == {
         unit.name: THEIRS,
         key.name: "ours",

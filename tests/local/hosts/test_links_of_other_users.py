@@ -16,9 +16,9 @@ from etcdpilot.hosts.consumer_host import WRITE as WRITE_FOR_PROGRAM
 from etcdpilot.hosts.consumer_host import ConsumerHost, ThisMachine
 from etcdpilot.hosts.data_directory.data_move import MOVE_DATA
 from etcdpilot.hosts.data_directory.own_data import MAKE_READY, MOVE_IN, OWN_PLACES, RECEIVE
-from etcdpilot.hosts.lock import NO_CHECK
-from etcdpilot.hosts.scripts.snapshots import ABSENT, FETCH
-from etcdpilot.hosts.scripts.write import GO_TO, MAKE_DATA_DIRECTORY, WRITE, arguments, stream
+from etcdpilot.hosts.lock_on_host import NO_CHECK
+from etcdpilot.hosts.scripts.timer_snapshots import ABSENT, FETCH
+from etcdpilot.hosts.scripts.write_files import GO_TO, MAKE_DATA_DIRECTORY, WRITE, arguments, stream
 from etcdpilot.hosts.setup.probe_listener import LISTEN
 from etcdpilot.model.errors import HostFailed
 from etcdpilot.model.spec.consumers import ConsumerSpec, Program

@@ -7,7 +7,7 @@ import tempfile
 from pathlib import Path
 
 from etcdpilot.hosts.data_directory.data_move import MOVE_DATA, REQUIRE_SPACE
-from etcdpilot.hosts.lock import NO_CHECK
+from etcdpilot.hosts.lock_on_host import NO_CHECK
 from tests.local.another_user import as_root
 
 LOCK_IS_LOST = "require_lock() { exit 75; }\n"

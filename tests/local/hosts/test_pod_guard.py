@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 
 from etcdpilot.model.reports.starts import StartFault
-from etcdpilot.observing.starts.causes import explained
+from etcdpilot.observing.starts.logged_causes import explained
 from etcdpilot.rendering.options import variable
 from etcdpilot.rendering.pods import GUARDED, REPLACED
 from lab.support.etcd_versions import Etcd, every_line

@@ -15,11 +15,11 @@ import pytest
 from etcdpilot.drivers.systemd import SystemdDriver
 from etcdpilot.hosts.cluster_hosts import hosts_of
 from etcdpilot.hosts.data_directory.v2_store import CHECK_AS_ROOT
-from etcdpilot.hosts.lock import NO_CHECK
+from etcdpilot.hosts.lock_on_host import NO_CHECK
 from etcdpilot.hosts.processes import processes_of
-from etcdpilot.hosts.scripts.inventory import DESCRIBE
+from etcdpilot.hosts.scripts.etcd_search import DESCRIBE
 from etcdpilot.hosts.scripts.programs import REQUIRE
-from etcdpilot.hosts.setup.install import FINISH, POINT_TO, RECEIVE
+from etcdpilot.hosts.setup.install_etcd import FINISH, POINT_TO, RECEIVE
 from etcdpilot.hosts.setup.probe_listener import LISTEN
 from etcdpilot.model.state.observation import Process
 from tests.local.another_user import NOBODY, as_root, give_to_nobody

@@ -20,9 +20,9 @@ import pytest
 from etcdpilot.clusterfile.load import load
 from etcdpilot.hosts.cluster_hosts import ClusterHosts, hosts_of
 from etcdpilot.model.errors import SpecError
-from etcdpilot.model.reports.names import NamesObservation
-from etcdpilot.observing import names
-from etcdpilot.planning.checks.names import name_findings
+from etcdpilot.model.reports.dns_answers import NamesObservation
+from etcdpilot.observing import dns_lookups
+from etcdpilot.planning.checks.dns_checks import name_findings
 from lab.support.local.raw_etcd import free_ports
 
 pytestmark = pytest.mark.local
@@ -74,9 +74,9 @@ class Server(asyncio.DatagramProtocol):
 def resolv(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Path]:
     path, hosts = tmp_path / "resolv.conf", tmp_path / "hosts"
     hosts.write_text("127.0.0.1 localhost\n")
-    monkeypatch.setattr(names, "RESOLV", str(path))
-    monkeypatch.setattr(names, "HOSTS", str(hosts))
-    monkeypatch.setattr(names, "SECONDS", 1.0)
+    monkeypatch.setattr(dns_lookups, "RESOLV", str(path))
+    monkeypatch.setattr(dns_lookups, "HOSTS", str(hosts))
+    monkeypatch.setattr(dns_lookups, "SECONDS", 1.0)
     yield path
 
 
@@ -87,7 +87,7 @@ async def resolvers(
     """Start a DNS server for each zone, at 127.0.0.1, 127.0.0.2 and so on. The hosts use all of
     them."""
     port, loop = free_ports(1)[0], asyncio.get_running_loop()
-    monkeypatch.setattr(names, "PORT", port)
+    monkeypatch.setattr(dns_lookups, "PORT", port)
     servers = []
     for place, zone in enumerate(zones, 1):
         where = (f"127.0.0.{place}", port)
@@ -107,7 +107,7 @@ async def look() -> tuple[NamesObservation, list[str]]:
     wanted = load(FILE).spec
     hosts: ClusterHosts = hosts_of(wanted)
     try:
-        seen = await names.look_at_names(wanted, hosts)
+        seen = await dns_lookups.look_at_names(wanted, hosts)
     finally:
         await hosts.close()
     return seen, [
@@ -200,4 +200,4 @@ def test_a_machine_without_a_dns_server_gets_a_clear_error(monkeypatch: pytest.M
         dns.asyncresolver, "Resolver", partial(dns.asyncresolver.Resolver, "/dev/null")
     )
     with pytest.raises(SpecError, match="No DNS server"):
-        names.resolver_of(())
+        dns_lookups.resolver_of(())

@@ -20,7 +20,7 @@ from etcdpilot.libs.salvage.new_member import member_json
 from etcdpilot.libs.snapshot.tables import StoredMember
 from etcdpilot.libs.snapshot.writer import write_snapshot
 from etcdpilot.testing.local_cluster import LocalCluster
-from etcdpilot.workflows.keys.undo import KeyUndo, plan_undo
+from etcdpilot.workflows.keys.undo_writes import KeyUndo, plan_undo
 from lab.support.extent import only_long
 from tests.local.kv.helping import kv, run
 
@@ -181,7 +181,7 @@ async def test_after_ctrl_c_it_names_the_command_that_continues(
     before = await write(client, gone="1")
     await client.kv.delete("/u/gone")
     script = (
-        "import asyncio, signal; from etcdpilot.workflows.keys.undo import KeyUndo\n"
+        "import asyncio, signal; from etcdpilot.workflows.keys.undo_writes import KeyUndo\n"
         "KeyUndo._write = lambda *_: signal.raise_signal(signal.SIGINT) or asyncio.sleep(60)\n"
         "signal.signal(signal.SIGINT, signal.default_int_handler)\n"
         "import runpy; runpy.run_module('etcdpilot', run_name='__main__')"
@@ -201,7 +201,7 @@ async def test_after_its_time_limit_it_ends_with_124_and_the_command_that_contin
     before = await write(client, gone="1")
     await client.kv.delete("/u/gone")
     script = (  # the limit expires during the first write
-        "import asyncio; from etcdpilot.workflows.keys.undo import KeyUndo\n"
+        "import asyncio; from etcdpilot.workflows.keys.undo_writes import KeyUndo\n"
         "from etcdpilot.workflows.context.time_limit import TIME_LIMIT\n"
         "async def hang(*_):\n"
         "    with TIME_LIMIT._changed:\n"

@@ -12,7 +12,7 @@ import pytest
 
 from etcdpilot import Access, Client, Compacted, Delete, Put
 from etcdpilot.etcd.api import range_pages
-from etcdpilot.etcd.api.snapshots import SnapshotStream
+from etcdpilot.etcd.api.snapshot_stream import SnapshotStream
 from etcdpilot.features.keys.queries import tree
 from etcdpilot.features.keys.views import tree_document
 from etcdpilot.libs.snapshot.bbolt import Corrupt

@@ -14,7 +14,7 @@ import pytest
 from cryptography.hazmat.primitives.asymmetric import rsa
 
 from etcdpilot.libs.kubernetes import read_stored
-from etcdpilot.pki.keys import key_pem
+from etcdpilot.pki.private_keys import key_pem
 from lab.generators.doctor.real_faults import client_of, settled
 from lab.support.extent import LONG
 from lab.support.local.raw_etcd import RawCluster, free_ports, usual_binaries

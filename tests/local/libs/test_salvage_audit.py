@@ -11,10 +11,10 @@ from pathlib import Path
 import pytest
 
 from etcdpilot.backups.plain_snapshot import BackupInput, readable
-from etcdpilot.console.recovery.salvage import salvaged_file_document, salvaged_file_text
-from etcdpilot.libs.replay.keys import OutcomeBuilder
+from etcdpilot.console.recovery.salvage_output import salvaged_file_document, salvaged_file_text
+from etcdpilot.libs.replay.key_requests import OutcomeBuilder
 from etcdpilot.libs.replay.machine import StateMachine
-from etcdpilot.libs.salvage.history import RecordHistory
+from etcdpilot.libs.salvage.revision_history import RecordHistory
 from etcdpilot.libs.snapshot.bbolt import BoltFile
 from etcdpilot.libs.snapshot.mvcc import live_names
 from etcdpilot.model.errors import EtcdpilotError

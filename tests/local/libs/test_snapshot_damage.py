@@ -12,9 +12,9 @@ import pytest
 
 from etcdpilot.libs.snapshot.arrival import Arrival
 from etcdpilot.libs.snapshot.bbolt import BoltFile, Corrupt
-from etcdpilot.libs.snapshot.diff import differences
 from etcdpilot.libs.snapshot.mvcc import live_keys
 from etcdpilot.libs.snapshot.sizes import sizes_by_prefix
+from etcdpilot.libs.snapshot.snapshot_diff import differences
 from etcdpilot.libs.snapshot.tables import read_tables
 from etcdpilot.libs.snapshot.trailer import read_trailer
 from etcdpilot.libs.snapshot.values import Expected, FaultKind, KeysHash

@@ -11,7 +11,7 @@ from etcdpilot.applying.space import confirm_compaction
 from etcdpilot.etcd.api.txn import Put
 from etcdpilot.etcd.errors import OutOfSpace
 from etcdpilot.observing.keys import compaction
-from etcdpilot.observing.keys.contents import scan
+from etcdpilot.observing.keys.key_scan import scan
 from lab.generators.doctor.real_faults import client_of, settled
 from lab.support.extent import only_long
 from lab.support.local.raw_etcd import RawCluster, usual_binaries

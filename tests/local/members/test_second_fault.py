@@ -14,7 +14,7 @@ pytestmark = pytest.mark.local
 # Kills the process VICTIM when the request AFTER has succeeded for the first time.
 PROGRAM = """
 import os
-from etcdpilot.etcd.api.cluster import ClusterService
+from etcdpilot.etcd.api.member_list import ClusterService
 request = getattr(ClusterService, os.environ["AFTER"])
 async def with_crash(*arguments, **options):
     answer = await request(*arguments, **options)

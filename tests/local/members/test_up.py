@@ -16,7 +16,7 @@ from typing import Any
 
 import pytest
 
-from etcdpilot.clusterfile.local_cluster import begin
+from etcdpilot.clusterfile.local_cluster_file import begin
 from etcdpilot.hosts.processes import all_processes
 from etcdpilot.libs.identifiers import as_hex, cluster_id, member_id
 from lab.support.crash_injection import last_begun

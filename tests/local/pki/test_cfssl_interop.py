@@ -15,8 +15,8 @@ from pathlib import Path
 import pytest
 
 from etcdpilot.features.cfssl.certinfo import bundle, certificate_info
+from etcdpilot.features.cfssl.cfssl_errors import CfsslError
 from etcdpilot.features.cfssl.command import example_text
-from etcdpilot.features.cfssl.errors import CfsslError
 from etcdpilot.features.cfssl.issuance import Output, generate, init_authority, load_signer, sign
 from etcdpilot.model.spec.certificates import CertificateFacts
 from etcdpilot.pki.certificate_parser import key_matches, read_certificate

@@ -29,13 +29,13 @@ from etcdpilot.model.state.recorded_state import MOST_FORMER
 from etcdpilot.model.state.rotation import RotationPhase
 from etcdpilot.model.steps.certificate_steps import AdvanceCaRotation
 from etcdpilot.model.steps.consumer_steps import RenewClients
-from etcdpilot.observing.certificates.client_files import look_at_client
+from etcdpilot.observing.certificates.issued_client_files import look_at_client
 from etcdpilot.observing.clock import SystemClock
 from etcdpilot.observing.recorded_state import remember
 from etcdpilot.pki.certificate_parser import read_certificate
 from etcdpilot.pki.client_options import ClientOptions
-from etcdpilot.state.clients import issued_clients
 from etcdpilot.state.directory import StateFolder
+from etcdpilot.state.issued_certificates import issued_clients
 from etcdpilot.state.records import Identity
 from etcdpilot.workflows.pki.ca_rotation import trust_of_clients
 from tests.support.accepted_certificates import CLIENT, PEER, old_authorities

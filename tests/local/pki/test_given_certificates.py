@@ -125,7 +125,7 @@ def with_its_authoritys_subject(outside: OutsideCa) -> None:
     from cryptography.hazmat.primitives import hashes
 
     from etcdpilot.pki.certificate_parser import alternative_names, pem
-    from etcdpilot.pki.keys import key_pem, make_key
+    from etcdpilot.pki.private_keys import key_pem, make_key
 
     key, root = make_key(KeyKind.ECDSA_P256), outside.root
     leaf = (

@@ -24,7 +24,7 @@ from etcdpilot.model.spec.certificates import (
 )
 from etcdpilot.observing.probes.handshake import ClientPair, HandshakeTarget, shake_hands
 from etcdpilot.pki.certificate_parser import read_certificate
-from etcdpilot.pki.keys import key_pem, load_key
+from etcdpilot.pki.private_keys import key_pem, load_key
 from lab.support.local.raw_etcd import Binaries, RawCluster, found_binaries, free_ports
 from tests.local.pki.tls_server import LOOPBACK, NOW, Files, new_authority, new_files, tls_server
 from tests.support.certificate_specs import peer_spec

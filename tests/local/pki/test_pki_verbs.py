@@ -13,10 +13,10 @@ from pathlib import Path
 
 import pytest
 
-from etcdpilot.features.cfssl.errors import CfsslError
+from etcdpilot.features.cfssl.cfssl_errors import CfsslError
 from etcdpilot.model.spec.certificates import CertificateSpec
 from etcdpilot.pki.certificate_parser import chain, read_certificate
-from etcdpilot.pki.keys import key_pem, load_key
+from etcdpilot.pki.private_keys import key_pem, load_key
 from lab.support import forking
 from lab.support.local.real_cfssl import cfssl_or_skip
 from tests.local.pki.tls_server import LOOPBACK, new_files, tls_server

@@ -28,7 +28,7 @@ from etcdpilot.state.records import (
     RETIRED_AUTHORITIES,
     Identity,
 )
-from etcdpilot.state.rotation import ended_rotation, note_rotation
+from etcdpilot.state.rotation_authorities import ended_rotation, note_rotation
 from tests.support.accepted_certificates import CLIENT, PEER, old_authorities
 from tests.support.states import writing
 from tests.unit.clusters import cluster

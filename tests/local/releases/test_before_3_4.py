@@ -94,7 +94,7 @@ def test_a_voter_that_was_added_in_place_of_a_learner_is_removed_again(
 
     url = begin(cluster, 3)
     ids = member_ids(url)
-    monkeypatch.setattr("etcdpilot.etcd.api.learners.require_learners", unnoticed)
+    monkeypatch.setattr("etcdpilot.etcd.api.learner_proof.require_learners", unnoticed)
     with SyncClient(url) as client, pytest.raises(Unsupported, match="removed again"):
         for _ in range(200):
             with contextlib.suppress(NotYet):  # for five seconds after the start

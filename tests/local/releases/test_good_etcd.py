@@ -11,7 +11,7 @@ from pathlib import Path
 
 import pytest
 
-from etcdpilot.clusterfile.local_cluster import free_ports
+from etcdpilot.clusterfile.local_cluster_file import free_ports
 from etcdpilot.model.errors import SpecError
 from etcdpilot.model.etcd.releases import is_suitable, warnings_when_building
 from etcdpilot.model.etcd.versions import Version

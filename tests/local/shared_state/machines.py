@@ -12,7 +12,7 @@ from unittest import mock
 
 import yaml
 
-from etcdpilot.libs.envelope.keys import new_identity, public_key_of
+from etcdpilot.libs.envelope.age_keys import new_identity, public_key_of
 from etcdpilot.state.directory import LockedState, StateFolder
 from etcdpilot.state.lock import locked
 from etcdpilot.state.record_types import file_record

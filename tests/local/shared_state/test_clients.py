@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 
 from etcdpilot.model.state.recorded_state import IssuedClient
-from etcdpilot.state.clients import issued_clients, note_client
+from etcdpilot.state.issued_certificates import issued_clients, note_client
 from tests.local.shared_state.machines import team_in
 
 pytestmark = pytest.mark.local

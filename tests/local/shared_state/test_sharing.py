@@ -10,8 +10,8 @@ from pathlib import Path
 
 import pytest
 
-from etcdpilot.libs.envelope.keys import identities_in
-from etcdpilot.libs.envelope.streams import WrongKey, unsealed
+from etcdpilot.libs.envelope.age_keys import identities_in
+from etcdpilot.libs.envelope.sealed_streams import WrongKey, unsealed
 from etcdpilot.model.errors import NotInCharge, Refused
 from etcdpilot.state.shared_document import KEPT
 from etcdpilot.state.vault import Vault

@@ -12,8 +12,8 @@ from pathlib import Path
 
 import pytest
 
-from etcdpilot.libs.envelope.keys import identities_in
-from etcdpilot.libs.envelope.streams import sealed, unsealed
+from etcdpilot.libs.envelope.age_keys import identities_in
+from etcdpilot.libs.envelope.sealed_streams import sealed, unsealed
 from etcdpilot.model.errors import Busy, LockLost
 from etcdpilot.model.store_errors import StateUnavailable, StoreSilent
 from etcdpilot.state import lease

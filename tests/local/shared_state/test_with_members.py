@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from etcdpilot.libs.envelope.keys import new_identity, public_key_of
+from etcdpilot.libs.envelope.age_keys import new_identity, public_key_of
 from lab.support.local.changing import Cluster
 from lab.support.local.dashboard_server import Server
 from lab.support.waits import until

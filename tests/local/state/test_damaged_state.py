@@ -16,7 +16,7 @@ from etcdpilot.model.errors import SpecError
 from etcdpilot.model.spec.certificates import AuthoritySpec, CertificateSpec
 from etcdpilot.observing.recorded_state import authority, credentials, remember
 from etcdpilot.pki.authority import issue, load_authority, make_authority
-from etcdpilot.pki.keys import key_pem
+from etcdpilot.pki.private_keys import key_pem
 from etcdpilot.state.directory import KeptPair, StateFolder
 from etcdpilot.state.export import export_state, import_state, opened_export
 from etcdpilot.state.lock import locked

@@ -10,7 +10,7 @@ import pytest
 from cryptography.hazmat.primitives.asymmetric.x25519 import X25519PrivateKey
 from cryptography.hazmat.primitives.ciphers.aead import AESGCM
 
-from etcdpilot.backups.directory import DirectoryStore
+from etcdpilot.backups.directory_store import DirectoryStore
 from etcdpilot.model.errors import Refused, SpecError
 from etcdpilot.model.state.locks import Controller
 from etcdpilot.state import sealed_copy
@@ -23,7 +23,7 @@ from etcdpilot.state.export import (
     opened_export,
     payload_of,
 )
-from etcdpilot.state.migrate import OLD_EXPORT
+from etcdpilot.state.format_versions import OLD_EXPORT
 from etcdpilot.state.records import ADDRESSES, AUTHORITIES, CONTROLLER, IDENTITY, ISSUED, Identity
 from etcdpilot.state.restores import note_former
 from etcdpilot.workflows.state.stored_states import newest_of_cluster, stored_copies

@@ -9,7 +9,7 @@ from contextlib import contextmanager
 
 import yaml
 
-from etcdpilot.libs.envelope.keys import new_identity, public_key_of
+from etcdpilot.libs.envelope.age_keys import new_identity, public_key_of
 from lab.support.local.changing import Cluster
 from lab.support.waits import until
 

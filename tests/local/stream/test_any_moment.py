@@ -11,8 +11,8 @@ from pathlib import Path
 
 import pytest
 
-from etcdpilot.backups.stream.moments import locate
 from etcdpilot.backups.stream.point_in_time import rebuilt
+from etcdpilot.backups.stream.recorded_moments import locate
 from etcdpilot.etcd.api.txn import Delete, If, Put, Txn
 from etcdpilot.etcd.client import CoreClient
 from etcdpilot.libs.key_value import KeyValue

@@ -14,7 +14,7 @@ from pathlib import Path
 import pytest
 
 from etcdpilot.etcd.sync_client import SyncClient
-from etcdpilot.libs.envelope.keys import new_identity, public_key_of
+from etcdpilot.libs.envelope.age_keys import new_identity, public_key_of
 from etcdpilot.testing.local_cluster import LocalCluster
 from lab.support.local.raw_etcd import found_binaries
 from tests.local.kv.helping import Running, kv, run

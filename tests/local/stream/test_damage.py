@@ -12,14 +12,14 @@ from types import SimpleNamespace
 import pyrage
 import pytest
 
-from etcdpilot.backups.directory import DirectoryStore
+from etcdpilot.backups.directory_store import DirectoryStore
 from etcdpilot.backups.keyring import KEY_FILES, Keyring
 from etcdpilot.backups.stream.chains import BrokenChain
 from etcdpilot.backups.stream.mirror import ChainMirror
 from etcdpilot.backups.stream.point_in_time import verified_base
 from etcdpilot.backups.stream.segments import BadSegment, SegmentKeys, packed, parsed
 from etcdpilot.libs.archives.extractor import zstd
-from etcdpilot.libs.envelope.keys import identities_in, new_identity, public_key_of
+from etcdpilot.libs.envelope.age_keys import identities_in, new_identity, public_key_of
 from etcdpilot.model.errors import Refused
 from etcdpilot.model.moments import PastMoment
 from etcdpilot.model.spec.backups import BackupKeys

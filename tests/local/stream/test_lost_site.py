@@ -8,7 +8,7 @@ import socket
 
 import pytest
 
-from etcdpilot.libs.envelope.keys import public_key_of
+from etcdpilot.libs.envelope.age_keys import public_key_of
 from lab.support.extent import only_long
 from lab.support.waits import until
 from tests.local.stream.recorded_cluster import Recording

@@ -16,17 +16,17 @@ from etcdpilot.backups.keyring import WITHOUT_SIGNATURE, Keyring
 from etcdpilot.backups.lineage import REQUESTED
 from etcdpilot.backups.stream import change_feed, recorder
 from etcdpilot.backups.stream.chain_retention import delete_segments, expired_segments
-from etcdpilot.backups.stream.moments import NotRecorded, locate
 from etcdpilot.backups.stream.point_in_time import rebuilt
+from etcdpilot.backups.stream.recorded_moments import NotRecorded, locate
 from etcdpilot.backups.stream.recorder import bytes_for_base
 from etcdpilot.backups.stream.segments import packed, parsed
 from etcdpilot.backups.verification import backups
 from etcdpilot.etcd.api.txn import Put
 from etcdpilot.etcd.client import CoreClient
 from etcdpilot.etcd.cluster_connection import ClientConfig
-from etcdpilot.libs.envelope.keys import new_identity, public_key_of
+from etcdpilot.libs.envelope.age_keys import new_identity, public_key_of
+from etcdpilot.libs.envelope.sealed_streams import WrongKey, unsealed
 from etcdpilot.libs.envelope.signatures import new_signing_key
-from etcdpilot.libs.envelope.streams import WrongKey, unsealed
 from etcdpilot.libs.snapshot.bbolt import BoltFile
 from etcdpilot.libs.snapshot.tables import Tables, read_tables
 from etcdpilot.libs.snapshot.values import RetentionPolicy
@@ -34,7 +34,7 @@ from etcdpilot.model.errors import Refused
 from etcdpilot.model.etcd import comparison
 from etcdpilot.model.etcd.answers import Header
 from etcdpilot.model.moments import PastMoment
-from etcdpilot.model.reports.stream import Recording
+from etcdpilot.model.reports.recording_notes import Recording
 from etcdpilot.model.spec.backups import BackupKeys, StreamSpec
 from etcdpilot.state.directory import StateFolder
 from etcdpilot.state.records import RECORDING, SAVED_CLUSTER

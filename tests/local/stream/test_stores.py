@@ -11,11 +11,11 @@ from pathlib import Path
 
 import pytest
 
-from etcdpilot.backups.directory import DirectoryStore
+from etcdpilot.backups.directory_store import DirectoryStore
 from etcdpilot.backups.interface import SnapshotStore, StoreFailed
 from etcdpilot.backups.keyring import Keyring
 from etcdpilot.backups.stream.mirror import ChainMirror
-from etcdpilot.libs.envelope.keys import new_identity, public_key_of
+from etcdpilot.libs.envelope.age_keys import new_identity, public_key_of
 from etcdpilot.libs.snapshot.values import RetentionPolicy
 from etcdpilot.model.moments import PastMoment
 from etcdpilot.model.spec.backups import BackupKeys, StreamSpec

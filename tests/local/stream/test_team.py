@@ -10,7 +10,7 @@ from pathlib import Path
 
 import pytest
 
-from etcdpilot.libs.envelope.keys import new_identity, public_key_of
+from etcdpilot.libs.envelope.age_keys import new_identity, public_key_of
 from etcdpilot.state.directory import StateFolder
 from etcdpilot.state.restores import unfinished
 from lab.support.extent import only_long

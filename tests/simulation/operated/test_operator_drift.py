@@ -4,7 +4,7 @@ import pytest
 
 from etcdpilot.kube.interface import KubeForbidden
 from etcdpilot.model.plans.events import Started
-from etcdpilot.model.state.drift import WRITTEN_ANNOTATION
+from etcdpilot.model.state.edited_objects import WRITTEN_ANNOTATION
 from etcdpilot.state.runs import RunRecord
 from lab.generators.simulate import drift
 from lab.generators.simulate.operated.api import OperatorKube

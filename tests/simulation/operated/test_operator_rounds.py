@@ -7,7 +7,7 @@ import pytest
 
 from etcdpilot.features.operator import backup_stream
 from etcdpilot.features.operator.agenda import RoundOrder
-from etcdpilot.libs.envelope.keys import new_identity, public_key_of
+from etcdpilot.libs.envelope.age_keys import new_identity, public_key_of
 from etcdpilot.model.plans.events import Done, Started
 from lab.generators.simulate import in_pods
 from lab.generators.simulate.operated.installation import KEY, Owner, world_with_resource

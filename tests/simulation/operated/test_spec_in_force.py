@@ -4,7 +4,7 @@ from functools import partial
 
 import pytest
 
-from etcdpilot.libs.envelope.keys import new_identity, public_key_of
+from etcdpilot.libs.envelope.age_keys import new_identity, public_key_of
 from etcdpilot.model.plans.events import Done
 from lab.generators.simulate.operated.sequences import follow_next_steps, happen
 from lab.support.extent import QUICK, only_long

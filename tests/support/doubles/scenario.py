@@ -166,8 +166,8 @@ def certificate_plan(
     verb: str, cluster: SimulatedTlsCluster, *, new_authority: bool = False
 ) -> Plan:
     """What `pki rotate-ca`, `pki renew` and `pki rescue` plan."""
-    from etcdpilot.planning.commands.rescue import rescue_plan
-    from etcdpilot.planning.commands.rotation import renewal_plan, rotation_plan
+    from etcdpilot.planning.commands.rescue_plan import rescue_plan
+    from etcdpilot.planning.commands.rotation_plan import renewal_plan, rotation_plan
 
     match verb:
         case "rotate":

@@ -8,7 +8,7 @@ import asyncio
 import pytest
 
 from etcdpilot.applying.engine import carry_out
-from etcdpilot.console.changing.plans import ProgressPrinter
+from etcdpilot.console.changing.plan_output import ProgressPrinter
 from etcdpilot.model.errors import ClusterFailed, EtcdpilotError, LockLost, Refused
 from etcdpilot.model.plans.events import (
     Done,

@@ -18,7 +18,14 @@ import pytest
 
 from etcdpilot.applying.engine import carry_out
 from etcdpilot.applying.host_lock import ClusterLock, Moment, interrupted, locked_hosts
-from etcdpilot.hosts.lock import ACQUIRE, RELEASE, RENEW, STALE_SECONDS, HostLock, lock_state
+from etcdpilot.hosts.lock_on_host import (
+    ACQUIRE,
+    RELEASE,
+    RENEW,
+    STALE_SECONDS,
+    HostLock,
+    lock_state,
+)
 from etcdpilot.model.errors import HostFailed, LockLost, Refused
 from etcdpilot.model.plans.events import Event
 from etcdpilot.model.plans.plans import Plan

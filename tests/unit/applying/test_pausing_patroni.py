@@ -23,7 +23,7 @@ from etcdpilot.model.state.recorded_state import RecordedState
 from etcdpilot.model.steps.consumer_steps import PauseFailover, ResumeFailover
 from etcdpilot.observing.clock import SystemClock
 from etcdpilot.rendering.patroni_commands import is_noted_as_paused, note_file
-from etcdpilot.state.consumer_restarts import paused_programs
+from etcdpilot.state.consumer_records import paused_programs
 from tests.support.states import writing
 from tests.unit.applying.sample_patroni import PATRONI
 

@@ -11,13 +11,13 @@ import pytest
 
 from etcdpilot.applying.v2_data import drop_v2_store
 from etcdpilot.backups.export_lines import read_line
-from etcdpilot.backups.v2_keys import export_bytes, lines_of_v2, nodes_of
+from etcdpilot.backups.v2_backups import export_bytes, lines_of_v2, nodes_of
 from etcdpilot.hosts.data_directory.v2_store import hidden_keys
 from etcdpilot.model.errors import ClusterFailed
 from etcdpilot.model.etcd.v2_api import V2Content, V2Logins, V2Node
 from etcdpilot.model.etcd.v2_summary import digest_of
 from etcdpilot.model.steps.release_steps import DropV2Store
-from etcdpilot.observing.keys import v2_store
+from etcdpilot.observing.keys import v2_store_reader
 from etcdpilot.rendering.process_options import with_present_names
 
 NODES = (
@@ -57,8 +57,8 @@ def drop(monkeypatch: pytest.MonkeyPatch, now: V2Content, client: AsyncMock) -> 
     async def run() -> None:
         await drop_v2_store(DropV2Store("", digest_of(CONTENT)), MagicMock())
 
-    monkeypatch.setattr(v2_store, "read_v2_store", AsyncMock(return_value=now))
-    monkeypatch.setattr(v2_store, "v2_client", connected)
+    monkeypatch.setattr(v2_store_reader, "read_v2_store", AsyncMock(return_value=now))
+    monkeypatch.setattr(v2_store_reader, "v2_client", connected)
     asyncio.run(run())
 
 

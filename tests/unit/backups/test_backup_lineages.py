@@ -12,11 +12,11 @@ from types import SimpleNamespace
 import pytest
 
 from etcdpilot.backups.catalogue import StoredBackups, manifest_bytes
-from etcdpilot.backups.directory import DirectoryStore
+from etcdpilot.backups.directory_store import DirectoryStore
 from etcdpilot.backups.keyring import Keyring
 from etcdpilot.backups.lineage import Attribution, Lineage, UnclearLineage
 from etcdpilot.backups.verification import NoBackup, backup_named
-from etcdpilot.console.results.backups import backups_text
+from etcdpilot.console.results.backup_output import backups_text
 from etcdpilot.libs.snapshot.values import Manifest, RetentionPolicy
 from etcdpilot.model.spec.backups import BackupKeys, StoreSpec
 from etcdpilot.state.directory import LockedState, StateFolder

@@ -4,7 +4,7 @@ from copy import replace
 from datetime import UTC, datetime
 
 from etcdpilot.backups.catalogue import list_backups, manifest_bytes
-from etcdpilot.backups.directory import DirectoryStore
+from etcdpilot.backups.directory_store import DirectoryStore
 from etcdpilot.backups.keyring import Keyring, Sealing, authenticity_of, signed
 from etcdpilot.libs.envelope.signatures import new_signing_key
 from etcdpilot.model.spec.backups import BackupKeys

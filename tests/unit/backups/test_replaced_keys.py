@@ -6,7 +6,7 @@ import pytest
 
 from etcdpilot.backups.keyring import KEY_FILES, Keyring
 from etcdpilot.backups.replaced_keys import collecting_replaced, read_replaced
-from etcdpilot.libs.envelope.keys import new_identity, public_key_of
+from etcdpilot.libs.envelope.age_keys import new_identity, public_key_of
 from etcdpilot.libs.key_value import KeyValue
 from etcdpilot.model.errors import SpecError
 from etcdpilot.model.spec.backups import BackupKeys

@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 
 from etcdpilot.backups.plain_snapshot import UNCHECKED_VALUES, BackupInput, readable
-from etcdpilot.console.recovery.salvage import notes_of
+from etcdpilot.console.recovery.salvage_output import notes_of
 from etcdpilot.libs.wal.frames import ENTRY, intact_records
 from etcdpilot.workflows.backup.salvage import SalvageOrder, salvage_to_file
 from lab.generators.fuzz.data_files import sample
@@ -79,7 +79,7 @@ async def test_a_data_directory_says_if_nothing_has_confirmed_its_values(tmp_pat
 def test_only_a_salvage_needs_sqlite(tmp_path: Path) -> None:
     script = (
         "import sys, runpy; sys.modules['sqlite3'] = None\n"
-        "import etcdpilot.workflows.members.destroy, etcdpilot.workflows.backup.restore\n"
+        "import etcdpilot.workflows.members.cluster_removal, etcdpilot.workflows.backup.restore\n"
         "import etcdpilot.workflows.backup.recovery\n"
         "runpy.run_module('etcdpilot', run_name='__main__')"
     )

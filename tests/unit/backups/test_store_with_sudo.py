@@ -4,7 +4,7 @@ import os
 
 import pytest
 
-from etcdpilot.backups.directory import DirectoryStore
+from etcdpilot.backups.directory_store import DirectoryStore
 
 NOBODY = 65534
 

@@ -22,7 +22,7 @@ from etcdpilot.model.advice import Remedy
 from etcdpilot.model.etcd.etcd_options import option
 from etcdpilot.model.reports.starts import StartFault
 from etcdpilot.model.selection import Selection
-from etcdpilot.observing.starts.causes import explained
+from etcdpilot.observing.starts.logged_causes import explained
 from lab.generators.messages.command import RELEASES, Kind, messages_of
 from lab.support.extent import only_long
 from lab.support.paths import ROOT

@@ -12,7 +12,7 @@ import pytest
 from etcdpilot.cli.check.hosts import as_text as hosts_text
 from etcdpilot.cli.check.perf import as_text as speed_text
 from etcdpilot.diagnosing.cluster_state import refusal_finding
-from etcdpilot.diagnosing.new_hosts.machines import host_findings
+from etcdpilot.diagnosing.new_hosts.hardware_findings import host_findings
 from etcdpilot.hosts.setup.measurements import MEASURE, arguments, measured
 from etcdpilot.model.findings import Severity
 from etcdpilot.model.plans.plans import Refusal
@@ -23,9 +23,9 @@ from etcdpilot.model.reports.host_checks import (
     Link,
     percentile,
 )
-from etcdpilot.model.reports.performance import Performance, Times
+from etcdpilot.model.reports.performance_limits import Performance, Times
 from etcdpilot.model.state.observation import Machine
-from etcdpilot.workflows.doctor.performance import RAMP_SECONDS, wanted_by
+from etcdpilot.workflows.doctor.performance_check import RAMP_SECONDS, wanted_by
 
 GB = 2**30
 MACHINE = Machine("amd64", "Linux", 252, 4, 16 * GB, 0.0, False, (), 100 * GB)

@@ -16,7 +16,7 @@ from etcdpilot.libs import pem
 from etcdpilot.libs.pem_text import plain_certificates
 from etcdpilot.model.errors import SpecError
 from etcdpilot.model.spec.certificates import KeyKind
-from etcdpilot.pki.keys import key_pem, load_key, make_key
+from etcdpilot.pki.private_keys import key_pem, load_key, make_key
 from lab.support.samples.saved_forms import BROKEN, WORKING
 
 ROOT = trustme.CA()

@@ -13,7 +13,7 @@ from click.testing import CliRunner
 
 import etcdpilot
 from etcdpilot.cli.main import main
-from etcdpilot.console.errors import show
+from etcdpilot.console.error_output import show
 from etcdpilot.console.selecting.cluster_selection import default_state
 from etcdpilot.model.codes.codes import EXPLANATIONS
 from etcdpilot.model.errors import Refused

@@ -13,7 +13,7 @@ from etcdpilot.catalog.log_summary import LogSummary
 from etcdpilot.catalog.lookup import all_entries
 from etcdpilot.cli.logs import text_of
 from etcdpilot.cli.main import main
-from etcdpilot.workflows.doctor.logs import line_of
+from etcdpilot.workflows.doctor.member_logs import line_of
 from tests.unit.cli.explain_runs import FAILS, SERVES, TIME, explain, ids, zap
 
 REFUSED = "dial tcp 127.0.0.1:2379: connect: connection refused"

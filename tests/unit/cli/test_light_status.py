@@ -3,15 +3,15 @@
 import subprocess
 import sys
 
-from etcdpilot.clusterfile.cache import CHECKING
+from etcdpilot.clusterfile.checked_file_cache import CHECKING
 
 OF_STATUS = (
     "cli.status",
     "workflows.context.cluster_file",
     "workflows.context.cluster_context",
     "workflows.doctor.diagnose",
-    "workflows.doctor.answers",
-    "workflows.doctor.records",
+    "workflows.doctor.quick_probes",
+    "workflows.doctor.record_probes",
     "workflows.doctor.doubts",
 )
 NOT_NEEDED = {

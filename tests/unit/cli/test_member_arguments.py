@@ -12,7 +12,7 @@ from etcdpilot.console.selecting.cluster_selection import select_cluster
 from etcdpilot.state.directory import StateFolder
 from etcdpilot.state.records import IDENTITY, Identity
 from etcdpilot.workflows.context.cluster import Cluster
-from etcdpilot.workflows.members.membership import host_and_port, name_of
+from etcdpilot.workflows.members.member_edits import host_and_port, name_of
 from tests.support.states import writing
 
 FILE = """\

@@ -11,8 +11,8 @@ from etcdpilot.cli.journal import journal_lines
 from etcdpilot.cli.main import main
 from etcdpilot.console.text import columns
 from etcdpilot.model.etcd.answers import Header, TxnResult
-from etcdpilot.state.journal import JournalEntry
-from etcdpilot.workflows.doctor.logs import entries_since, lines_in
+from etcdpilot.state.step_journal import JournalEntry
+from etcdpilot.workflows.doctor.member_logs import entries_since, lines_in
 
 
 @pytest.mark.parametrize(("command", "advised"), [("up", "member start"), ("down", "member stop")])

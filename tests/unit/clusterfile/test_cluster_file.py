@@ -10,7 +10,7 @@ from pathlib import Path
 import pytest
 import yaml
 
-from etcdpilot.clusterfile import cache, yamltree
+from etcdpilot.clusterfile import checked_file_cache, yamltree
 from etcdpilot.clusterfile.load import load
 from etcdpilot.model.errors import SpecError
 from etcdpilot.model.spec.cluster import (
@@ -686,7 +686,7 @@ class TestTheFilledInDocument:
     def test_a_cached_file_needs_neither_pydantic_nor_unused_sections(self, tmp_path, monkeypatch):
         """Importing pydantic alone takes longer than a whole `etcdpilot status` may."""
         monkeypatch.setenv("XDG_CACHE_HOME", str(tmp_path))
-        cache.keep(SMALL, tmp_path, load(SMALL))
+        checked_file_cache.keep(SMALL, tmp_path, load(SMALL))
         probe = (
             "import sys, pathlib; from etcdpilot.clusterfile import cache, write; "
             "assert cache.recall(sys.argv[1], pathlib.Path(sys.argv[2])); print(*sys.modules)"

@@ -14,7 +14,7 @@ from hypothesis import HealthCheck, example, given, settings
 from hypothesis import strategies as st
 from pydantic import BaseModel
 
-from etcdpilot.clusterfile import cache
+from etcdpilot.clusterfile import checked_file_cache
 from etcdpilot.clusterfile.load import load
 from etcdpilot.clusterfile.loaded import Loaded
 from etcdpilot.clusterfile.schema import ClusterFile
@@ -510,8 +510,8 @@ def test_every_key_comes_back_from_the_cache(tmp_path, monkeypatch) -> None:
     for sample in samples():
         text = text_of(sample)
         loaded = load(text)
-        cache.keep(text, tmp_path, loaded)
-        assert cache.recall(text, tmp_path) == loaded
+        checked_file_cache.keep(text, tmp_path, loaded)
+        assert checked_file_cache.recall(text, tmp_path) == loaded
 
 
 def names_local_file(path: Path) -> bool:

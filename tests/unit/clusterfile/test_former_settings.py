@@ -4,7 +4,7 @@ import itertools
 
 import pytest
 
-from etcdpilot.clusterfile.settings import settings_of, with_settings
+from etcdpilot.clusterfile.written_settings import settings_of, with_settings
 from etcdpilot.clusterfile.yamltree import read_tree
 
 FILES = (

@@ -11,7 +11,7 @@ from hypothesis import given
 from hypothesis import strategies as some
 
 from etcdpilot.clusterfile.load import load
-from etcdpilot.clusterfile.options import OWNED_OPTIONS
+from etcdpilot.clusterfile.option_checks import OWNED_OPTIONS
 from etcdpilot.model.errors import SpecError
 from etcdpilot.model.etcd.etcd_option_table import GATE_RELEASES, OPTIONS, OptionKind, is_since
 from etcdpilot.model.etcd.etcd_options import (

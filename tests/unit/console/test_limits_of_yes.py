@@ -9,9 +9,9 @@ from click.testing import CliRunner
 from etcdpilot.cli import destroy
 from etcdpilot.cli.main import main
 from etcdpilot.cli.pki.rescue import ask_for_rescue
-from etcdpilot.console.changing.changes import confirm_removals
-from etcdpilot.console.recovery.restores import confirm_restore
-from etcdpilot.console.recovery.state_copies import believes
+from etcdpilot.console.changing.terminal_changes import confirm_removals
+from etcdpilot.console.recovery.restore_dialog import confirm_restore
+from etcdpilot.console.recovery.state_copy_questions import believes
 from etcdpilot.console.repair.terminal import RepairTerminal
 from etcdpilot.console.selecting.invocation import Invocation
 from etcdpilot.model.advice import Remedy

@@ -8,12 +8,12 @@ from unittest.mock import Mock
 
 import pytest
 
-from etcdpilot.console.findings.diagnosis import folded_gaps
-from etcdpilot.console.losses import copies_text
+from etcdpilot.console.findings.diagnosis_output import folded_gaps
+from etcdpilot.console.loss_output import copies_text
 from etcdpilot.console.recovery.copy_table import USED, CopyRow, CopyTable
-from etcdpilot.console.recovery.restores import RestoreOutcome
-from etcdpilot.console.repair.heartbeat import StatusLine
-from etcdpilot.console.repair.screen import RepairScreen, StepCounter
+from etcdpilot.console.recovery.restore_dialog import RestoreOutcome
+from etcdpilot.console.repair.activity_line import StatusLine
+from etcdpilot.console.repair.repair_screen import RepairScreen, StepCounter
 from etcdpilot.console.repair.terminal import RepairTerminal
 from etcdpilot.console.selecting.invocation import Invocation
 from etcdpilot.model.advice import Remedy

@@ -14,7 +14,7 @@ import pytest
 
 from etcdpilot import diagnosing
 from etcdpilot.diagnosing.rules import diagnose, diagnosis_of
-from etcdpilot.diagnosing.summary.gaps import gaps
+from etcdpilot.diagnosing.summary.evidence_gaps import gaps
 from etcdpilot.etcd.cluster_connection import ClusterConnection
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.code_names import SERVES_OTHER_CERTIFICATE
@@ -25,7 +25,7 @@ from etcdpilot.model.findings import Finding, Severity
 from etcdpilot.model.knowledge import Known, Unknown
 from etcdpilot.model.plans.plans import PlannedStep, Refusal
 from etcdpilot.model.reports.backups import Backups, MissingSchedule
-from etcdpilot.model.reports.client_paths import (
+from etcdpilot.model.reports.client_path_results import (
     Addresses,
     ClientAdmission,
     GatewayAnswer,
@@ -34,13 +34,13 @@ from etcdpilot.model.reports.client_paths import (
     Obstacle,
     TunnelReason,
 )
-from etcdpilot.model.reports.connections import OpenConnections, PeerListener, SigningCa
-from etcdpilot.model.reports.contents import Contents, Undecodable
 from etcdpilot.model.reports.evidence import ClusterEvidence, Consumer, LivenessProbe
 from etcdpilot.model.reports.handshakes import Handshake, HandshakeOutcome
 from etcdpilot.model.reports.health_answers import Proof
-from etcdpilot.model.reports.past_data import PastData
-from etcdpilot.model.reports.stream import Recording, StreamGap
+from etcdpilot.model.reports.past_data_signs import PastData
+from etcdpilot.model.reports.reachability import OpenConnections, PeerListener, SigningCa
+from etcdpilot.model.reports.recording_notes import Recording, StreamGap
+from etcdpilot.model.reports.scanned_keys import Contents, Undecodable
 from etcdpilot.model.spec.backups import (
     BackupComparison,
     BackupMark,
@@ -49,17 +49,17 @@ from etcdpilot.model.spec.backups import (
     LastCopy,
 )
 from etcdpilot.model.state.auth_differences import OPEN, AuthDifferences
-from etcdpilot.model.state.entrances import Entrance, EntranceKind
+from etcdpilot.model.state.indirect_endpoints import Entrance, EntranceKind
 from etcdpilot.model.state.member_state import Port, Signs
 from etcdpilot.model.state.membership import Membership
 from etcdpilot.model.state.observation import Marker, ReturnedMember
 from etcdpilot.model.steps.steps import RestartMember
 from etcdpilot.model.unreachable import NoAnswer
-from etcdpilot.observing.installed import consumers
-from etcdpilot.observing.installed.consumers import APISIX, consumers_in
-from etcdpilot.observing.members.evidence import matched_with_entries
-from etcdpilot.observing.probes.metrics import ahead_by, read_arguments, read_metrics
-from etcdpilot.observing.starts.causes import cause_in
+from etcdpilot.observing.installed import local_consumers
+from etcdpilot.observing.installed.local_consumers import APISIX, consumers_in
+from etcdpilot.observing.members.member_evidence import matched_with_entries
+from etcdpilot.observing.probes.http_pages import ahead_by, read_arguments, read_metrics
+from etcdpilot.observing.starts.logged_causes import cause_in
 from etcdpilot.rendering.guard import GUARD
 from etcdpilot.workflows.doctor.look import recent_evidence
 from etcdpilot.workflows.doctor.own_hosts import with_cause
@@ -1026,7 +1026,7 @@ def test_certificates_are_looked_at_again_after_five_minutes() -> None:
 def test_every_rule_is_tested_with_a_fault() -> None:
     """Except the rules of `check hosts`, which test_preconditions.py has."""
     files = [x for x in Path(diagnosing.__path__[0]).rglob("*.py") if x.parent.name != "views"]
-    of_hosts = ("machines.py", "preconditions.py")
+    of_hosts = ("hardware_findings.py", "precondition_findings.py")
     texts = "".join(path.read_text() for path in files if path.name not in of_hosts)
     rules = set(re.findall(r'"([A-Z]{3,4}-\d{3})"', texts)) - {SERVES_OTHER_CERTIFICATE}
     rules -= {"TLS-003", "TLS-004"}  # found by the checks of certificates, and only looked up here
@@ -1089,8 +1089,8 @@ PATRONI = (
 
 
 def test_the_endpoints_of_other_programs_are_read_from_their_files() -> None:
-    files = {consumers.API_SERVER: API_SERVER_POD, consumers.PATRONI[0]: PATRONI}
-    found = consumers.consumers_in("m1", files)
+    files = {local_consumers.API_SERVER: API_SERVER_POD, local_consumers.PATRONI[0]: PATRONI}
+    found = local_consumers.consumers_in("m1", files)
     assert [(each.program, each.endpoints) for each in found] == [
         ("kube-apiserver", KNOWN),
         ("Patroni", KNOWN),
@@ -1098,15 +1098,15 @@ def test_the_endpoints_of_other_programs_are_read_from_their_files() -> None:
 
 
 def test_the_liveness_probe_is_read_from_the_manifest_of_etcd() -> None:
-    found = consumers.probes_in("m1", {consumers.ETCD_POD: ETCD_POD})
+    found = local_consumers.probes_in("m1", {local_consumers.ETCD_POD: ETCD_POD})
     assert [each.path for each in found] == ["/health"]
 
 
 @pytest.mark.parametrize("text", ["", "no: pod", "spec: [", "spec: {containers: [7]}"])
 def test_a_file_in_an_unknown_format_is_ignored(text: str) -> None:
-    files = dict.fromkeys(consumers.FILES, text)
-    assert consumers.consumers_in("m1", files) == ()
-    assert consumers.probes_in("m1", files) == ()
+    files = dict.fromkeys(local_consumers.FILES, text)
+    assert local_consumers.consumers_in("m1", files) == ()
+    assert local_consumers.probes_in("m1", files) == ()
 
 
 def test_the_reason_why_a_member_was_not_started_is_found_in_its_log() -> None:
@@ -1148,8 +1148,8 @@ def test_a_pipe_in_place_of_a_settings_file_does_not_block_the_diagnosis(
 ) -> None:
     pipe = tmp_path / "patroni.yml"
     os.mkfifo(pipe)
-    monkeypatch.setattr(consumers, "FILES", (str(pipe),))
-    assert not dict(consumers.files_here())
+    monkeypatch.setattr(local_consumers, "FILES", (str(pipe),))
+    assert not dict(local_consumers.files_here())
 
 
 def test_two_members_with_different_cas_are_not_told_to_swap_them() -> None:

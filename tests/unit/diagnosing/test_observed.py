@@ -7,13 +7,13 @@ from itertools import permutations
 
 import pytest
 
-from etcdpilot.diagnosing.members.log_events import deserves_finding
+from etcdpilot.diagnosing.members.log_findings import deserves_finding
 from etcdpilot.diagnosing.rules import diagnose
 from etcdpilot.model.advice import Remedy
 from etcdpilot.model.findings import Finding
 from etcdpilot.model.knowledge import Known
-from etcdpilot.model.reports.connections import OpenConnections
 from etcdpilot.model.reports.evidence import ClusterEvidence
+from etcdpilot.model.reports.reachability import OpenConnections
 from etcdpilot.model.spec.containers import Engine
 from etcdpilot.model.spec.embedded_etcd import K0s, K3s
 from etcdpilot.model.state.member_state import Port, Signs

@@ -10,8 +10,8 @@ from pathlib import Path
 import pytest
 
 from etcdpilot.diagnosing.rules import diagnose
-from etcdpilot.diagnosing.views.findings import checked_together, views_of
-from etcdpilot.diagnosing.views.member import Mistake
+from etcdpilot.diagnosing.views.member_mistakes import Mistake
+from etcdpilot.diagnosing.views.mistake_findings import checked_together, views_of
 from etcdpilot.hosts.scripts.script_output import Answers
 from etcdpilot.lint.texts import Document
 from etcdpilot.model.edits import Rejoin
@@ -31,7 +31,7 @@ from etcdpilot.observing.installed.host_views import (
     with_key_pairs,
     with_right_cas,
 )
-from etcdpilot.observing.starts.units import journal_report
+from etcdpilot.observing.starts.unit_properties import journal_report
 from lab.generators.broken.certificates import CA, FORMER_CA, ca_pem, key_pem, leaf_pem
 from tests.unit.diagnosing.installed_files import (
     CONFIG,

@@ -12,7 +12,7 @@ from etcdpilot.hosts.foreign.this_machine import LocalMachine
 from etcdpilot.kube.interface import KubeRejected
 from etcdpilot.model.errors import SpecError
 from etcdpilot.model.state.installed import LogSource
-from etcdpilot.workflows.doctor.logs import follow, installed_reader, line_of, tail_of
+from etcdpilot.workflows.doctor.member_logs import follow, installed_reader, line_of, tail_of
 
 
 @pytest.fixture(autouse=True)

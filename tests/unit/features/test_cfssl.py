@@ -13,9 +13,9 @@ from cryptography import x509
 from cryptography.hazmat.primitives import serialization
 
 from etcdpilot.features.cfssl.certinfo import bundle, bundle_pem, certificate_info, signer_info
+from etcdpilot.features.cfssl.cfssl_errors import CfsslError
 from etcdpilot.features.cfssl.command import example_text
-from etcdpilot.features.cfssl.documents import go_duration
-from etcdpilot.features.cfssl.errors import CfsslError
+from etcdpilot.features.cfssl.go_json_fields import go_duration
 from etcdpilot.features.cfssl.issuance import (
     Output,
     generate,
@@ -33,7 +33,7 @@ from etcdpilot.pki.certificate_parser import (
     read_certificate,
     read_certificates,
 )
-from etcdpilot.pki.keys import key_pem, load_key
+from etcdpilot.pki.private_keys import key_pem, load_key
 from lab.support.paths import TESTS
 
 DATA = TESTS / "data" / "cfssl"

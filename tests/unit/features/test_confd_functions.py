@@ -14,7 +14,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from etcdpilot.features.confd.resource_update import ConfdTemplate
-from etcdpilot.features.confd.templates.tree import KeyTree, glob, tree_of
+from etcdpilot.features.confd.templates.template_keys import KeyTree, glob, tree_of
 from etcdpilot.features.confd.templates.world import SrvAnswer, TemplateEnvironment
 from etcdpilot.libs.gotemplate import FunctionError, ParseError, TemplateError
 from lab.support.paths import TESTS

@@ -12,15 +12,15 @@ from click.testing import CliRunner
 
 from etcdpilot.cli.main import main
 from etcdpilot.features.confd import program
-from etcdpilot.features.confd.program import tls_of
-from etcdpilot.features.confd.resource_file import parse_duration, read_resource
-from etcdpilot.features.confd.settings import (
+from etcdpilot.features.confd.confd_settings import (
     CommandLine,
     ConfdSettings,
     UsageError,
     read_flags,
     read_settings,
 )
+from etcdpilot.features.confd.program import tls_of
+from etcdpilot.features.confd.resource_file import parse_duration, read_resource
 from etcdpilot.model.errors import SpecError
 from lab.support.samples.saved_forms import write_client_files
 

@@ -7,7 +7,7 @@ import tracemalloc
 from hypothesis import given
 from hypothesis import strategies as st
 
-from etcdpilot.features.keys.tree import Branch, parts_of
+from etcdpilot.features.keys.key_size_tree import Branch, parts_of
 from etcdpilot.features.keys.views import tree_lines
 
 KEYS = st.sets(st.text("a-/z", min_size=1, max_size=6).map(str.encode))

@@ -20,16 +20,16 @@ from etcdpilot.diagnosing.database.forecast import forecast_from
 from etcdpilot.diagnosing.rules import diagnosis_of
 from etcdpilot.etcd.endpoints import Endpoint
 from etcdpilot.features.monitor import client_certificate
+from etcdpilot.features.monitor.alert_rules import rules_document
 from etcdpilot.features.monitor.collector import DataDifference, with_findings_of_hosts
 from etcdpilot.features.monitor.dashboard import dashboard_document
-from etcdpilot.features.monitor.exporter import Latest, targets_of_members
-from etcdpilot.features.monitor.metrics import (
+from etcdpilot.features.monitor.exported_metrics import (
     ClusterLook,
     KnownBackups,
     KnownTimer,
     of_certificates,
 )
-from etcdpilot.features.monitor.rules import rules_document
+from etcdpilot.features.monitor.exporter import Latest, targets_of_members
 from etcdpilot.features.monitor.scrape_config import (
     ClientFiles,
     MonitoredCluster,

@@ -15,7 +15,7 @@ from etcdpilot.console.documents import dump
 from etcdpilot.diagnosing.database.forecast import Forecast
 from etcdpilot.features.dashboard.history import readings_between
 from etcdpilot.features.top.command import activity, document_of
-from etcdpilot.features.top.screen import frame
+from etcdpilot.features.top.top_screen import frame
 from etcdpilot.model.knowledge import Known, Unknown
 from etcdpilot.model.plans.events import Done, Started
 from etcdpilot.model.plans.plans import Plan, PlannedStep

@@ -13,11 +13,11 @@ import trustme
 from etcdpilot.backups.providers import ObjectStoreOptions, provider_of
 from etcdpilot.cli.main import main, run_command
 from etcdpilot.clusterfile.load import load
-from etcdpilot.clusterfile.messages import keys_of, section_in
 from etcdpilot.clusterfile.schema import ClusterFile
+from etcdpilot.clusterfile.validation_messages import keys_of, section_in
 from etcdpilot.console.conventions import PATH_VARIABLES, require_no_secrets
 from etcdpilot.files.misplaced_secrets import is_secret
-from etcdpilot.libs.envelope.keys import new_identity
+from etcdpilot.libs.envelope.age_keys import new_identity
 from etcdpilot.libs.envelope.signatures import new_signing_key
 from etcdpilot.model.errors import SpecError
 

@@ -14,7 +14,7 @@ from etcdpilot.libs.pem_text import PemError, is_plain_key, plain_certificates
 from etcdpilot.model.errors import SpecError
 from etcdpilot.model.spec.certificates import AuthoritySpec, KeyKind
 from etcdpilot.pki.authority import make_authority
-from etcdpilot.pki.keys import key_pem, load_key, make_key, traditional_key_pem
+from etcdpilot.pki.private_keys import key_pem, load_key, make_key, traditional_key_pem
 from lab.support.samples.saved_forms import BROKEN, WORKING, as_der
 
 ONE, TWO = (make_authority(AuthoritySpec(name, name), datetime.now(UTC)) for name in "ab")

@@ -15,11 +15,11 @@ import pytest
 
 from etcdpilot.clusterfile.load import load
 from etcdpilot.clusterfile.write import init_file
-from etcdpilot.hosts.connection.login import SshLogin, connected
 from etcdpilot.hosts.connection.login_failures import unreachable
 from etcdpilot.hosts.connection.ssh_config import SshSettings
-from etcdpilot.hosts.scripts.write import MAKE_USER
-from etcdpilot.hosts.setup import look
+from etcdpilot.hosts.connection.ssh_login import SshLogin, connected
+from etcdpilot.hosts.scripts.write_files import MAKE_USER
+from etcdpilot.hosts.setup import look_at_host
 from etcdpilot.planning.checks.systems import unfit_system_refusals
 from etcdpilot.rendering.consumer_commands import CONNECTIONS
 from etcdpilot.workflows.context.machines import document_of
@@ -100,8 +100,8 @@ def test_files_are_compared_with_a_sha256sum_that_has_no_option_for_zero_bytes(t
     files = [tmp_path / name for name in ("a  b", "back\\slash", "new\nline")]
     for file in files:
         file.write_text(file.name)
-    sums = run(look.LOOK.partition("say sums ''\n")[2], env, *map(str, files)).stdout
-    assert look.pairs(b"service\0x\0machine\0x\0sums\0\0" + sums)[1] == {
+    sums = run(look_at_host.LOOK.partition("say sums ''\n")[2], env, *map(str, files)).stdout
+    assert look_at_host.pairs(b"service\0x\0machine\0x\0sums\0\0" + sums)[1] == {
         str(file): hashlib.sha256(file.name.encode()).hexdigest() for file in files
     }
 

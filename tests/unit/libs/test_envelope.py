@@ -14,9 +14,21 @@ from cryptography.hazmat.primitives.asymmetric import ec, ed25519, rsa
 
 from etcdpilot.backups.keyring import KEY_FILES, Keyring, authenticity_of, read_identities
 from etcdpilot.files import write_behind
-from etcdpilot.libs.envelope.keys import identities_in, new_identity, plain_recipient, public_key_of
+from etcdpilot.libs.envelope.age_keys import (
+    identities_in,
+    new_identity,
+    plain_recipient,
+    public_key_of,
+)
+from etcdpilot.libs.envelope.sealed_streams import (
+    NotOpened,
+    WrongKey,
+    seal,
+    sealed,
+    unseal,
+    unsealed,
+)
 from etcdpilot.libs.envelope.signatures import is_signed_by, new_signing_key, sign
-from etcdpilot.libs.envelope.streams import NotOpened, WrongKey, seal, sealed, unseal, unsealed
 from etcdpilot.libs.snapshot.values import ENCRYPTED_FORMAT, Encryption, Manifest, Signature
 from etcdpilot.model.spec.backups import BackupKeys
 from tests.unit.backups.sample_manifest import MANIFEST
@@ -179,7 +191,7 @@ def test_an_rsa_key_in_pkcs8_is_read_unless_it_is_too_large(
     text = key.private_bytes(pem.Encoding.PEM, pem.PrivateFormat.PKCS8, pem.NoEncryption()).decode()
     public = key.public_key().public_bytes(pem.Encoding.OpenSSH, pem.PublicFormat.OpenSSH)
     assert unsealed(sealed(b"x", [public.decode()]), identities_in(text), 1) == b"x"
-    monkeypatch.setattr("etcdpilot.libs.envelope.keys.LARGEST_RSA", 1024)
+    monkeypatch.setattr("etcdpilot.libs.envelope.age_keys.LARGEST_RSA", 1024)
     with pytest.raises(ValueError, match=r"does not support RSA keys.*age -d"):
         identities_in(text)
 

@@ -18,7 +18,7 @@ from etcdpilot.libs.kubernetes import read_stored, without_secrets
 from etcdpilot.libs.kubernetes.cbor import SELF_DESCRIBED
 from etcdpilot.libs.kubernetes.damage import MOST, DamageSearch
 from etcdpilot.libs.kubernetes.decode import decode
-from etcdpilot.libs.kubernetes.schema import type_of
+from etcdpilot.libs.kubernetes.field_schema import type_of
 from etcdpilot.libs.kubernetes.wire import Malformed, by_number, fields
 from lab.support.extent import examples
 from lab.support.paths import TESTS
@@ -72,13 +72,15 @@ def test_the_name_and_namespace_of_an_object_are_read() -> None:
 
 
 def test_the_tables_refer_only_to_known_types() -> None:
-    from etcdpilot.libs.kubernetes import schema
+    from etcdpilot.libs.kubernetes import field_schema
     from etcdpilot.libs.kubernetes.decode import WORDS
 
-    for name in schema._types():
-        for rule in schema.rules_of(name).values():
+    for name in field_schema._types():
+        for rule in field_schema.rules_of(name).values():
             assert (
-                schema.is_type(rule.kind) or rule.kind in WORDS or rule.kind in ("int", "bool")
+                field_schema.is_type(rule.kind)
+                or rule.kind in WORDS
+                or rule.kind in ("int", "bool")
             ), (name, rule)
 
 

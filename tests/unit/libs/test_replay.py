@@ -8,8 +8,8 @@ from typing import Any
 
 import pytest
 
-from etcdpilot.libs.messages import MESSAGES
-from etcdpilot.libs.replay.keys import KeyOutcome, KeyRange, LiveKey
+from etcdpilot.libs.etcd_messages import MESSAGES
+from etcdpilot.libs.replay.key_requests import KeyOutcome, KeyRange, LiveKey
 from etcdpilot.libs.replay.machine import StateMachine, UnknownRequest
 from etcdpilot.libs.wal.entries import RaftEntry
 

@@ -5,7 +5,7 @@ from itertools import combinations_with_replacement
 
 import pytest
 
-from etcdpilot.console.findings.status import quorum_text
+from etcdpilot.console.findings.status_output import quorum_text
 from etcdpilot.diagnosing.rules import diagnose
 from etcdpilot.model.etcd.answers import Header, MemberEntry, MemberStatus
 from etcdpilot.model.knowledge import Known, Unknown
@@ -13,7 +13,7 @@ from etcdpilot.model.plans.plans import PlannedStep
 from etcdpilot.model.reports.evidence import MemberEvidence, MemberMetrics
 from etcdpilot.model.reports.handshakes import Handshake, HandshakeOutcome
 from etcdpilot.model.spec.cluster import ClientAccess, Roster, RosterEntry
-from etcdpilot.model.spec.external import external_cluster
+from etcdpilot.model.spec.external_cluster import external_cluster
 from etcdpilot.model.state.member_state import DoesNotRead, Port, Signs, Standing, standings
 from etcdpilot.model.state.membership import Membership, MemberState, Quorum
 from etcdpilot.model.state.observation import EtcdObservation, LoginRefused

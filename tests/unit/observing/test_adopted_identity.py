@@ -17,7 +17,7 @@ from etcdpilot.model.spec.logins import HostArgument
 from etcdpilot.model.state.installed import InstalledMember
 from etcdpilot.observing.installed.adoptable_members import question_of
 from etcdpilot.observing.starts.wal_contents import logged_members
-from etcdpilot.planning.commands.adoption import (
+from etcdpilot.planning.commands.adoption_plan import (
     AdoptionCandidate,
     MissingHost,
     advice_after,

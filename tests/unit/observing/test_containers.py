@@ -6,14 +6,14 @@ from copy import replace
 import pytest
 import yaml
 
-from etcdpilot.diagnosing.managers.containers import moving, with_image
+from etcdpilot.diagnosing.managers.container_findings import moving, with_image
 from etcdpilot.diagnosing.rules import diagnose
 from etcdpilot.diagnosing.wording.option_edits import change_options, recreation
 from etcdpilot.etcd.endpoints import Endpoint
 from etcdpilot.hosts.foreign.foreign_member import ForeignMember
 from etcdpilot.hosts.foreign.this_machine import LocalMachine
 from etcdpilot.lint.compose_service import ServiceKey
-from etcdpilot.lint.member_files import MemberFiles
+from etcdpilot.lint.installed_files import MemberFiles
 from etcdpilot.model.advice import Remedy
 from etcdpilot.model.errors import HostFailed
 from etcdpilot.model.findings import Finding
@@ -21,7 +21,7 @@ from etcdpilot.model.reports.starts import ListedFile
 from etcdpilot.model.spec.certificates import Purpose
 from etcdpilot.model.state.installed import FileRole, HostInspection, StartFile
 from etcdpilot.observing.certificates.external_certificates import look_at_external_certificates
-from etcdpilot.observing.installed.containers import find_containers
+from etcdpilot.observing.installed.container_members import find_containers
 from etcdpilot.observing.installed.host_views import with_container, with_inner_view
 from etcdpilot.observing.installed.own_machine import members_at, one_of_each_cluster
 from etcdpilot.observing.probes.served_certificates import port_at

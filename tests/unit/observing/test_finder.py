@@ -7,7 +7,7 @@ from unittest.mock import Mock
 import pytest
 
 from etcdpilot.diagnosing.wording.option_edits import change_options
-from etcdpilot.lint.member_files import MemberFiles
+from etcdpilot.lint.installed_files import MemberFiles
 from etcdpilot.model.state.installed import FileRole, StartFile
 from etcdpilot.observing.installed.adoptable_members import foreign_start, members_in_force
 from etcdpilot.observing.installed.edited_members import after_edits
@@ -161,7 +161,7 @@ def test_a_disabled_unit_gives_way_to_the_container_of_its_member(
     machine.unit("etcd", " ".join(ETCD))
     container = Mock(engine=Mock(is_up=is_up), machine=machine, process=None, data="/d")
     container.name = name
-    finder = "etcdpilot.observing.installed.containers.find_containers"
+    finder = "etcdpilot.observing.installed.container_members.find_containers"
     monkeypatch.setattr(finder, lambda *_: (container,))
     assert (only(machine) is container) == wins
 

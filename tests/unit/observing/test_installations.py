@@ -13,7 +13,7 @@ from click.testing import CliRunner
 import etcdpilot
 from etcdpilot.cli.main import main
 from etcdpilot.console.selecting.instead import instead_of
-from etcdpilot.hosts.connection.login import SshLogin
+from etcdpilot.hosts.connection.ssh_login import SshLogin
 from etcdpilot.hosts.foreign.remote_machine import RemoteMachine
 from etcdpilot.hosts.foreign.this_machine import LocalMachine
 from etcdpilot.model.advice import Command, Remedy

@@ -14,9 +14,9 @@ from etcdpilot.backups.keyring import Keyring
 from etcdpilot.backups.sealed_copies import keep_snapshot
 from etcdpilot.backups.verification import snapshot_at
 from etcdpilot.hosts.foreign.this_machine import LocalMachine
-from etcdpilot.libs.envelope.keys import new_identity, public_key_of
+from etcdpilot.libs.envelope.age_keys import new_identity, public_key_of
+from etcdpilot.libs.etcd_messages import MESSAGES
 from etcdpilot.libs.identifiers import cluster_id
-from etcdpilot.libs.messages import MESSAGES
 from etcdpilot.libs.salvage.database import SalvagedState
 from etcdpilot.libs.salvage.new_member import framed, member_json, message
 from etcdpilot.libs.salvage.other_buckets import set_progress

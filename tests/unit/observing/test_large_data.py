@@ -17,9 +17,9 @@ from etcdpilot.hosts.data_directory.local_copy import copy_here
 from etcdpilot.hosts.data_directory.wal_extent import log_end
 from etcdpilot.libs.key_value import KeyValue
 from etcdpilot.libs.salvage import pipeline
-from etcdpilot.libs.salvage.history import RecordHistory
 from etcdpilot.libs.salvage.pipeline import salvage
 from etcdpilot.libs.salvage.places import find_places
+from etcdpilot.libs.salvage.revision_history import RecordHistory
 from etcdpilot.libs.snapshot import live_records
 from etcdpilot.libs.snapshot.bbolt import BoltFile
 from etcdpilot.libs.snapshot.events import record_name, record_value

@@ -2,7 +2,7 @@
 
 import pytest
 
-from etcdpilot.libs.messages import MESSAGES
+from etcdpilot.libs.etcd_messages import MESSAGES
 from etcdpilot.observing.starts.wal_contents import ends_with_keys, is_write, writes_in
 
 

@@ -8,7 +8,7 @@ import pytest
 
 from etcdpilot.hosts.foreign.this_machine import LocalMachine
 from etcdpilot.model.reports.member_snapshots import Checksum, RunOutcome, SnapshotFolder
-from etcdpilot.observing.starts.member_snapshots import hashed, listed
+from etcdpilot.observing.starts.snapshot_directories import hashed, listed
 
 NAME = "etcd-0-20270108T000112Z"
 MEMBER = [{"Status": {"header": {"cluster_id": 0xABC, "revision": 40}}}]

@@ -11,7 +11,7 @@ from pathlib import Path
 import pytest
 import trustme
 
-from etcdpilot.hosts.scripts.inventory import FIND, PROCESSES
+from etcdpilot.hosts.scripts.etcd_search import FIND, PROCESSES
 from etcdpilot.observing.installed import own_machine
 from etcdpilot.observing.installed.own_machine import (
     access_at,

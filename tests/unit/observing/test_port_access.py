@@ -8,7 +8,7 @@ import pytest
 
 from etcdpilot.hosts.setup.measurements import KNOCK
 from etcdpilot.model.addresses import MemberUrl
-from etcdpilot.model.reports.connections import PortReach
+from etcdpilot.model.reports.reachability import PortReach
 from etcdpilot.observing.probes.port_access import AdvertisedPort, best_access, parse_sockets
 from etcdpilot.workflows.doctor.firewalls import outer_urls
 from tests.unit.diagnosing.sound_members import member

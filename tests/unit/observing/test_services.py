@@ -5,7 +5,7 @@ from unittest.mock import AsyncMock, Mock
 
 import pytest
 
-from etcdpilot.observing.starts import services
+from etcdpilot.observing.starts import service_states
 from tests.unit.doctor_evidence import HOST, SERVICE
 
 START = '{"level":"info","msg":"Running: "}'
@@ -17,8 +17,8 @@ FULL = "its disk is full"
 async def cause(monkeypatch, log, restarts, process=HOST.process, **how):
     service = replace(SERVICE, log_tail=(START, CRASH, *log), restarts=restarts)
     host = replace(HOST, process=process, service=service)
-    monkeypatch.setattr(services, "look_at_service", AsyncMock(return_value=host))
-    return (await services.why_not_running(Mock(), Mock(), **how)).sentence
+    monkeypatch.setattr(service_states, "look_at_service", AsyncMock(return_value=host))
+    return (await service_states.why_not_running(Mock(), Mock(), **how)).sentence
 
 
 @pytest.mark.parametrize(("log", "restarts"), [((), 0), ((START,), 0), ((START, ELECTION), 4)])

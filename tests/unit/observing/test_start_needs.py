@@ -10,7 +10,7 @@ from etcdpilot.model.spec.certificates import AuthoritySpec
 from etcdpilot.observing.installed import start_needs
 from etcdpilot.observing.installed.host_views import distant_data
 from etcdpilot.pki.authority import make_authority
-from etcdpilot.pki.keys import key_pem
+from etcdpilot.pki.private_keys import key_pem
 from tests.unit.diagnosing.installed_files import START, UNIT, install
 
 LOG = "--log-outputs=/var/log/etcd/log"

@@ -15,7 +15,7 @@ from etcdpilot.model.knowledge import Unknown
 from etcdpilot.model.spec.certificates import AuthoritySpec, CertificateSpec, Purpose
 from etcdpilot.model.state.used_certificates import UsedCertificate, named_files
 from etcdpilot.observing.certificates.certificates_here import read
-from etcdpilot.observing.certificates.used_certificates import collect_used
+from etcdpilot.observing.certificates.foreign_certificate_files import collect_used
 from etcdpilot.observing.certificates.verdicts import judge_certificates
 from etcdpilot.observing.installed.dated_certificates import certificates_in
 from etcdpilot.pki.authority import issue, make_authority

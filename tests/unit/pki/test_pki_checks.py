@@ -10,9 +10,14 @@ import pytest
 
 from etcdpilot.model.findings import Severity
 from etcdpilot.model.spec.certificates import CertificateFacts, KeyUsage, Purpose
-from etcdpilot.observing.certificates.certificate_files import purpose_of
-from etcdpilot.pki.checks import CertificateContext, check_authority, check_certificate, covers
+from etcdpilot.observing.certificates.local_certificate_files import purpose_of
 from etcdpilot.pki.remedies import IssuedBy
+from etcdpilot.pki.usage_checks import (
+    CertificateContext,
+    check_authority,
+    check_certificate,
+    covers,
+)
 
 NOW = datetime(2026, 3, 1, 12, 0, tzinfo=UTC)
 

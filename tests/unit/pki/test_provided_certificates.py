@@ -10,7 +10,7 @@ from pathlib import Path
 import pytest
 
 from etcdpilot.clusterfile.load import load
-from etcdpilot.console.changing.plans import built_text
+from etcdpilot.console.changing.plan_output import built_text
 from etcdpilot.model.errors import SpecError
 from etcdpilot.model.knowledge import Absent
 from etcdpilot.model.spec.certificates import AuthoritySpec

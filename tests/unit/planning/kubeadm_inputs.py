@@ -11,8 +11,8 @@ from etcdpilot.model.knowledge import Absent, Known, Unknown
 from etcdpilot.model.plans.plans import PlanningInput
 from etcdpilot.model.spec import kubeadm
 from etcdpilot.model.spec.certificates import AuthoritySpec, CertificateSpec
+from etcdpilot.model.state.kubeadm_node_state import CONTROL_PLANE, NodeObservation
 from etcdpilot.model.state.membership import Membership, MemberState
-from etcdpilot.model.state.nodes import CONTROL_PLANE, NodeObservation
 from etcdpilot.model.state.observation import (
     DataObservation,
     EtcdObservation,

@@ -9,7 +9,7 @@ from pathlib import Path
 
 import pytest
 
-from etcdpilot.clusterfile.settings import settings_of
+from etcdpilot.clusterfile.written_settings import settings_of
 from etcdpilot.model.spec.cluster import FileText
 from etcdpilot.model.state.generations import AppliedFile, Authorship, Generation
 from etcdpilot.planning.checks.outdated import (

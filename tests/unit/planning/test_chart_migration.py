@@ -11,7 +11,7 @@ from etcdpilot.model.errors import Refused
 from etcdpilot.model.steps.adoption_steps import RetireOldPod
 from etcdpilot.observing.pods.old_charts import token_of
 from etcdpilot.observing.pods.pod_access import dns_name
-from etcdpilot.planning.converge.destroy import destroy_plan
+from etcdpilot.planning.converge.destroy_plan import destroy_plan
 from etcdpilot.workflows.context.cluster_file import interpret
 from etcdpilot.workflows.members.chart_migration import why_not_movable
 from tests.unit.observing.sample_pods import Stored, settings

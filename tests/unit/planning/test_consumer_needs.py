@@ -25,10 +25,10 @@ from etcdpilot.model.spec.issuers import GivenObservation, GivenPair, installed_
 from etcdpilot.model.steps.consumer_steps import PauseFailover, ResumeFailover, UpdateConsumer
 from etcdpilot.model.steps.user_steps import EnableAuthentication
 from etcdpilot.planning.commands.apply import plan
-from etcdpilot.planning.converge.consumers import consumer_refusals, updates_due
+from etcdpilot.planning.converge.consumer_changes import consumer_refusals, updates_due
 from etcdpilot.rendering.certificate_files import server_certificate
-from etcdpilot.rendering.consumers import common_server_name
-from etcdpilot.workflows.members.migrate import require_restarts
+from etcdpilot.rendering.consumer_connections import common_server_name
+from etcdpilot.workflows.members.move_to_hosts import require_restarts
 from tests.support.doubles.clock import EPOCH
 from tests.support.doubles.simulated_certificates import simulated_authority, simulated_leaf
 from tests.support.doubles.simulated_cluster import SimulatedCluster

@@ -16,15 +16,15 @@ from etcdpilot.model.steps.consumer_steps import PauseFailover, ResumeFailover, 
 from etcdpilot.model.steps.member_steps import PromoteLearner, RemoveMember
 from etcdpilot.model.steps.steps import RestartMember, StopAndDisable
 from etcdpilot.planning.commands.apply import plan
-from etcdpilot.planning.commands.restart import restart_plan, stop_plan
-from etcdpilot.planning.commands.rotation import due_renewals_plan
-from etcdpilot.planning.commands.up import start_plan
-from etcdpilot.planning.converge.consumer_needs import settings_now
-from etcdpilot.planning.converge.consumers import (
+from etcdpilot.planning.commands.restart_plans import restart_plan, stop_plan
+from etcdpilot.planning.commands.rotation_plan import due_renewals_plan
+from etcdpilot.planning.commands.up_plan import start_plan
+from etcdpilot.planning.converge.consumer_changes import (
     settings_change,
     unreachable_consumers,
     updates_due,
 )
+from etcdpilot.planning.converge.consumer_needs import settings_now
 from etcdpilot.rendering.certificate_files import client_authority
 from etcdpilot.rendering.consumer_files import access_of, default_paths
 from tests.support.doubles.clock import EPOCH

@@ -4,7 +4,7 @@ from copy import replace
 
 import pytest
 
-from etcdpilot.console.changing.plans import plan_text
+from etcdpilot.console.changing.plan_output import plan_text
 from etcdpilot.model.corrections import CorrectionFacts, MemberCorrection
 from etcdpilot.model.edits import CertificateEdit, EditTarget, Rejoin, ServiceEdit
 from etcdpilot.model.knowledge import Known

@@ -26,7 +26,7 @@ from etcdpilot.planning.converge.encryption import (
 from etcdpilot.rendering.options import member_options
 from etcdpilot.rendering.process_options import environment_options
 from etcdpilot.workflows.context.machines import note_machines
-from etcdpilot.workflows.pki.certificates import has_run_without_tls
+from etcdpilot.workflows.pki.certificate_commands import has_run_without_tls
 from tests.support.doubles.simulated_cluster import SimulatedCluster
 from tests.support.states import writing
 from tests.unit.clusters import PATHS, cluster

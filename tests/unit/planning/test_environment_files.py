@@ -8,7 +8,7 @@ from copy import replace
 from etcdpilot.clusterfile.load import load
 from etcdpilot.model.spec.cluster import ServiceStyle
 from etcdpilot.model.spec.files import FileObservation, Text
-from etcdpilot.planning.checks.files import option_refusals
+from etcdpilot.planning.checks.file_differences import option_refusals
 from etcdpilot.rendering.unit import HEADER
 from tests.unit.clusters import SERVICE, cluster, member, observation, planning_input
 from tests.unit.planning.sample_hosts import GOOD, MEMORY, host

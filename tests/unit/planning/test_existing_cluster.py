@@ -203,20 +203,29 @@ NO_PROOF = ("etcdpilot.planning.checks.proof.step_quorum_refusal", lambda *_: No
 MUTANTS: dict[str, list[tuple[str, object]]] = {
     "no proof, and the dead do not leave first": [
         NO_PROOF,
-        ("etcdpilot.planning.converge.members.leaving", lambda inputs: ([], unwanted(inputs))),
+        (
+            "etcdpilot.planning.converge.member_changes.leaving",
+            lambda inputs: ([], unwanted(inputs)),
+        ),
     ],
     "no proof, and all leave first": [
         NO_PROOF,
-        ("etcdpilot.planning.converge.members.leaving", lambda inputs: (unwanted(inputs), [])),
+        (
+            "etcdpilot.planning.converge.member_changes.leaving",
+            lambda inputs: (unwanted(inputs), []),
+        ),
     ],
     "data is not looked at": [
         ("etcdpilot.planning.commands.apply.data_refusals", lambda *_, **__: ())
     ],
     "members of nobody are ours": [
-        ("etcdpilot.planning.converge.membership.unknown_member_refusals", lambda inputs: ())
+        (
+            "etcdpilot.planning.converge.membership_refusals.unknown_member_refusals",
+            lambda inputs: (),
+        )
     ],
     "no leader hands over": [
-        ("etcdpilot.planning.converge.members.successor", lambda *_: None),
+        ("etcdpilot.planning.converge.member_changes.successor", lambda *_: None),
     ],
     "gates are open at once, and nobody looks again": [
         (

@@ -20,14 +20,14 @@ from etcdpilot.model.steps.step_facts import HasReason
 from etcdpilot.model.steps.steps import FreeHosts, RestartMember, Step
 from etcdpilot.planning.checks.general_checks import CHECKS, PREMISES, CheckName, plan_of
 from etcdpilot.planning.commands.apply import plan
-from etcdpilot.planning.commands.rescue import rescue_plan
-from etcdpilot.planning.commands.restart import move_leader_plan, restart_plan, stop_plan
+from etcdpilot.planning.commands.rescue_plan import rescue_plan
+from etcdpilot.planning.commands.restart_plans import move_leader_plan, restart_plan, stop_plan
 from etcdpilot.planning.commands.restore import restore_plan
-from etcdpilot.planning.commands.rotation import due_renewals_plan, renewal_plan, rotation_plan
-from etcdpilot.planning.commands.space import Worth, defrag_plan, nospace_plan
-from etcdpilot.planning.commands.up import start_plan
-from etcdpilot.planning.converge.destroy import destroy_plan
-from etcdpilot.planning.converge.schedule import schedule_plan, unschedule_plan
+from etcdpilot.planning.commands.rotation_plan import due_renewals_plan, renewal_plan, rotation_plan
+from etcdpilot.planning.commands.space_plans import Worth, defrag_plan, nospace_plan
+from etcdpilot.planning.commands.up_plan import start_plan
+from etcdpilot.planning.converge.destroy_plan import destroy_plan
+from etcdpilot.planning.converge.snapshot_timers import schedule_plan, unschedule_plan
 from etcdpilot.planning.repair.policy import remove_learner_plan
 from tests.unit.applying.sample_patroni import PATRONI
 from tests.unit.planning.tls_clusters import dark, running

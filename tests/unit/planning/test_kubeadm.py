@@ -12,19 +12,19 @@ from etcdpilot.model.errors import SpecError
 from etcdpilot.model.spec import kubeadm
 from etcdpilot.model.spec.certificates import CertificateSpec
 from etcdpilot.model.spec.consumers import KubeadmConfig
+from etcdpilot.model.state.kubeadm_node_state import CONTROL_PLANE
 from etcdpilot.model.state.membership import MemberState
-from etcdpilot.model.state.nodes import CONTROL_PLANE
 from etcdpilot.model.state.restore_record import Former, Programs, Restore, RestoreSource
 from etcdpilot.model.steps.adoption_steps import RenewOnNodes, StartControlPlane, StopControlPlane
 from etcdpilot.model.steps.steps import DisableService, MoveDataAside, StartMembers, StopMembers
 from etcdpilot.pki.authority import issue, prolonged
 from etcdpilot.pki.certificate_parser import chain
 from etcdpilot.planning.commands.apply import plan
-from etcdpilot.planning.commands.kubeadm import left_to_manager, rescue_on_nodes_plan
+from etcdpilot.planning.commands.kubeadm_plans import left_to_manager, rescue_on_nodes_plan
 from etcdpilot.planning.commands.restore import restore_plan
-from etcdpilot.rendering.consumers import ConsumerAccess
-from etcdpilot.rendering.kubeadm_config import external_etcd, with_external_etcd
-from etcdpilot.rendering.manifests import image_release
+from etcdpilot.rendering.consumer_connections import ConsumerAccess
+from etcdpilot.rendering.kubeadm_etcd_section import external_etcd, with_external_etcd
+from etcdpilot.rendering.static_pod_options import image_release
 from etcdpilot.workflows.change.kubeadm_config import kubeadm_findings
 from etcdpilot.workflows.context.kubeadm_members import KnownPeers, described, listed_by
 from tests.unit.planning.kubeadm_inputs import (

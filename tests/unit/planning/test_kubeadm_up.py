@@ -9,13 +9,13 @@ from types import SimpleNamespace
 import pytest
 
 from etcdpilot.model.errors import Refused
+from etcdpilot.model.state.kubeadm_node_state import CONTROL_PLANE
 from etcdpilot.model.state.membership import Membership, MemberState
-from etcdpilot.model.state.nodes import CONTROL_PLANE
 from etcdpilot.model.steps.adoption_steps import StartControlPlane
 from etcdpilot.model.steps.steps import StopAndDisable
 from etcdpilot.planning.checks.general_checks import plan_of
-from etcdpilot.planning.commands.up import start_plan
-from etcdpilot.workflows.members.restart import stop
+from etcdpilot.planning.commands.up_plan import start_plan
+from etcdpilot.workflows.members.start_and_stop import stop
 from tests.unit.planning.kubeadm_inputs import NAMES, inputs_of, node, steps_of
 
 PARKED = node(active=(), parked=CONTROL_PLANE, api_runs=False)

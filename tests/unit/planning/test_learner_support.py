@@ -11,7 +11,7 @@ from etcdpilot.model.etcd.versions import Version
 from etcdpilot.model.knowledge import Known
 from etcdpilot.model.selection import Selection
 from etcdpilot.model.state.upgrade_first import UpgradeFirst
-from etcdpilot.planning.commands.external_members import join_plan, replace_plan
+from etcdpilot.planning.commands.external_member_plans import join_plan, replace_plan
 from tests.support.doubles.scenario import Scenario
 
 PEER = ("http://10.0.0.20:2380",)

@@ -11,12 +11,12 @@ import pytest
 from etcdpilot.clusterfile.load import load
 from etcdpilot.model.errors import Refused
 from etcdpilot.model.knowledge import Known, Unknown
-from etcdpilot.model.reports.names import NamesObservation, Otherwise, SrvTarget
-from etcdpilot.model.spec.bootstrap import with_settled
+from etcdpilot.model.reports.dns_answers import NamesObservation, Otherwise, SrvTarget
 from etcdpilot.model.spec.cluster import ClusterSpec, Dns
+from etcdpilot.model.spec.discovered_members import with_settled
 from etcdpilot.model.state.membership import Membership
 from etcdpilot.model.state.observation import EtcdObservation, HostObservation, Observation
-from etcdpilot.planning.checks.names import (
+from etcdpilot.planning.checks.dns_checks import (
     certificate_findings,
     name_findings,
     settled_names,
@@ -249,7 +249,7 @@ def test_an_unavailable_dns_server_is_not_reported_as_a_missing_record():
 
 
 def test_etcd_3_4_without_tls_gets_a_warning_about_srv_records():
-    from etcdpilot.planning.checks.names import warnings_of_names
+    from etcdpilot.planning.checks.dns_checks import warnings_of_names
 
     old = cluster(("3.5.30", "3.4.23"), ("members:", "tls: {mode: off}\nmembers:"))
     assert isinstance(old.bootstrap, Dns)

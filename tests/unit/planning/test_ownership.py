@@ -24,8 +24,8 @@ from etcdpilot.model.spec.cluster import HostKind
 from etcdpilot.model.state.observation import DataObservation, InstalledEtcd, Observation, Process
 from etcdpilot.model.steps.steps import RenameData
 from etcdpilot.planning.commands.apply import plan
-from etcdpilot.planning.commands.restart import restart_plan, stop_plan
-from etcdpilot.planning.converge.destroy import destroy_plan
+from etcdpilot.planning.commands.restart_plans import restart_plan, stop_plan
+from etcdpilot.planning.converge.destroy_plan import destroy_plan
 from etcdpilot.platforms.registry import platform_of
 from etcdpilot.state.records import KEPT_DATA
 from tests.support.doubles.scenario import Scenario

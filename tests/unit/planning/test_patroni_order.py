@@ -5,7 +5,7 @@ from copy import replace
 import pytest
 
 from etcdpilot.model.plans import patroni_order as order
-from etcdpilot.model.state.consumer_restarts import (
+from etcdpilot.model.state.owed_restarts import (
     HeldPatroni,
     PatroniCluster,
     PatroniKeys,

@@ -8,7 +8,7 @@ from datetime import UTC, datetime
 import pytest
 
 from etcdpilot.console.changing.dialog import Terminal, confirm_steps
-from etcdpilot.console.changing.plans import ProgressPrinter, plan_text
+from etcdpilot.console.changing.plan_output import ProgressPrinter, plan_text
 from etcdpilot.model.knowledge import Unknown
 from etcdpilot.model.member_refs import retired
 from etcdpilot.model.plans.events import PlanBecameStale
@@ -19,8 +19,8 @@ from etcdpilot.model.state.membership import Membership, MemberState
 from etcdpilot.model.state.observation import DataObservation
 from etcdpilot.model.steps.member_steps import RemoveMember
 from etcdpilot.model.steps.steps import RestartMember, Step, WriteFiles
-from etcdpilot.planning.checks.ownership import unseen_warnings
-from etcdpilot.planning.converge.differences import file_changes, unified
+from etcdpilot.planning.checks.ownership_checks import unseen_warnings
+from etcdpilot.planning.converge.file_diffs import file_changes, unified
 from etcdpilot.planning.converge.new_cluster import hardware_warnings, room_refusals
 from tests.unit.clusters import cluster, member, observation, planning_input
 from tests.unit.planning.sample_hosts import GOOD, MEMORY, host

@@ -15,7 +15,7 @@ from etcdpilot.model.knowledge import Known, Unknown
 from etcdpilot.model.member_refs import retired
 from etcdpilot.model.plans.plans import Plan, Refusal
 from etcdpilot.model.spec.cluster import ClientAccess, Subject
-from etcdpilot.model.spec.external import external_cluster
+from etcdpilot.model.spec.external_cluster import external_cluster
 from etcdpilot.model.state.membership import Membership, MemberState
 from etcdpilot.model.state.observation import DataObservation, EtcdObservation, Process
 from etcdpilot.model.steps.member_steps import MoveLeader, ProbePeer, RemoveMember, StartLearner
@@ -33,8 +33,8 @@ from etcdpilot.planning.checks import proof
 from etcdpilot.planning.checks.general_checks import plan_of
 from etcdpilot.planning.commands.apply import plan as planned
 from etcdpilot.planning.commands.apply import unfinished
-from etcdpilot.planning.commands.restart import restart_plan
-from etcdpilot.planning.converge.membership import (
+from etcdpilot.planning.commands.restart_plans import restart_plan
+from etcdpilot.planning.converge.membership_refusals import (
     client_warnings,
     loopback_refusals,
     only_voter_refusals,

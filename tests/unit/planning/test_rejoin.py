@@ -13,9 +13,9 @@ from etcdpilot.model.steps.member_steps import (
     StartEmptyMember,
 )
 from etcdpilot.model.steps.step_facts import DataEffect, affected
-from etcdpilot.planning.checks.data import lost_data
-from etcdpilot.planning.converge.members import OwnJoiner
-from etcdpilot.planning.converge.membership import occupied_host_refusals
+from etcdpilot.planning.checks.data_checks import lost_data
+from etcdpilot.planning.converge.member_changes import OwnJoiner
+from etcdpilot.planning.converge.membership_refusals import occupied_host_refusals
 from etcdpilot.planning.converge.rejoin import Departure, rejoin_steps
 from etcdpilot.planning.repair.volumes import VolumeJoiner, volume_plan
 from tests.unit.planning.checks.inputs import DATA, A, B, inputs, marker, running, status, stopped

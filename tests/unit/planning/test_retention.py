@@ -9,7 +9,7 @@ from hypothesis import given
 from hypothesis import strategies as some
 
 from etcdpilot.libs.snapshot.values import Manifest, RetentionPolicy
-from etcdpilot.planning.commands import retention
+from etcdpilot.planning.commands import kept_backups
 from tests.unit.backups.sample_manifest import MANIFEST
 
 NOW = datetime(2026, 3, 15, 12, 0, tzinfo=UTC)
@@ -17,7 +17,7 @@ NOW = datetime(2026, 3, 15, 12, 0, tzinfo=UTC)
 
 def kept(backups, policy, now, every=False):
     """All clocks are right here. `tests/unit/backups/test_timelines.py` has wrong ones."""
-    return retention.kept(sorted(backups, key=lambda x: x.taken_at), policy, now, every=every)
+    return kept_backups.kept(sorted(backups, key=lambda x: x.taken_at), policy, now, every=every)
 
 
 def expendable(backups, policy, now, every=False):
@@ -84,8 +84,8 @@ def test_only_the_recorders_snapshots_after_its_last_base_await_a_segment() -> N
         replace(backup(hours), for_recorder=True) for hours in (50, 30, 20, 10)
     )
     backups = [before, base, given_up, paused, backup(0)]
-    assert retention.awaiting_segment(backups, {base.name}, NOW) == {paused.name}
-    assert retention.awaiting_segment(backups, {paused.name}, NOW) == set()
+    assert kept_backups.awaiting_segment(backups, {base.name}, NOW) == {paused.name}
+    assert kept_backups.awaiting_segment(backups, {paused.name}, NOW) == set()
 
 
 def test_a_backup_dated_in_the_future_is_kept_in_addition() -> None:
@@ -151,7 +151,7 @@ def test_of_two_backups_of_the_same_second_the_higher_revision_is_the_last() -> 
 
 
 def test_a_jump_of_the_clock_costs_no_backup_its_place() -> None:
-    jump = retention.CLOCK_JUMP / timedelta(hours=1)
+    jump = kept_backups.CLOCK_JUMP / timedelta(hours=1)
     for gap, places in ((jump - 1, 1), (jump, 1), (jump + 1, 2)):
         backups = [backup(0), *(backup(gap + 24 * days) for days in range(4))]
         assert len(kept(backups[:2], RetentionPolicy(daily=1), NOW)) == places
@@ -167,5 +167,5 @@ def test_of_backups_that_were_tested_together_the_same_stays_in_any_order() -> N
 
 def test_a_pause_gives_a_spare_place_unless_the_clock_is_trusted() -> None:
     backups, policy = [backup(24 * 20), backup(0)], RetentionPolicy(daily=1)
-    assert len(retention.kept(backups, policy, NOW)) == 2
-    assert len(retention.kept(backups, policy, NOW, trusts_clock=True)) == 1
+    assert len(kept_backups.kept(backups, policy, NOW)) == 2
+    assert len(kept_backups.kept(backups, policy, NOW, trusts_clock=True)) == 1

@@ -25,9 +25,9 @@ from etcdpilot.model.steps.steps import (
     StopMembers,
     WriteFiles,
 )
-from etcdpilot.planning.commands.rescue import rescue_plan
-from etcdpilot.planning.commands.restart import restart_plan
-from etcdpilot.planning.commands.rotation import due_renewals_plan, renewal_plan, rotation_plan
+from etcdpilot.planning.commands.rescue_plan import rescue_plan
+from etcdpilot.planning.commands.restart_plans import restart_plan
+from etcdpilot.planning.commands.rotation_plan import due_renewals_plan, renewal_plan, rotation_plan
 from tests.support.doubles.simulated_members import Harmed
 from tests.support.doubles.simulated_trust import SimulatedTlsCluster
 from tests.unit.planning.tls_clusters import dark, do, running

@@ -27,7 +27,7 @@ from etcdpilot.model.steps.space_steps import (
 )
 from etcdpilot.model.steps.steps import RestartMember, SaveSnapshot
 from etcdpilot.planning.checks.proof import full_disk_refusals
-from etcdpilot.planning.commands.space import MIB, Worth, defrag_plan, nospace_plan
+from etcdpilot.planning.commands.space_plans import MIB, Worth, defrag_plan, nospace_plan
 from tests.unit import doctor_evidence
 from tests.unit.clusters import cluster, member, planning_input
 from tests.unit.planning.sample_hosts import GOOD, MEMORY, host

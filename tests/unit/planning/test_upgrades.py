@@ -28,11 +28,11 @@ from etcdpilot.model.state.observation import EtcdObservation, Marker, Observati
 from etcdpilot.model.state.recorded_state import LastRun, RecordedState
 from etcdpilot.model.steps.release_steps import CheckStoredMembership
 from etcdpilot.model.steps.steps import InstallBinaries, SaveSnapshot, StartMembers
-from etcdpilot.planning.checks.last_runs import files_as_they_were
+from etcdpilot.planning.checks.running_releases import files_as_they_were
 from etcdpilot.planning.commands.apply import plan
-from etcdpilot.releases.shelf import Shelf
+from etcdpilot.releases.named_releases import Shelf
 from etcdpilot.rendering.marker import marker_text, read_marker, with_last_run, without_last_run
-from etcdpilot.workflows.members.upgrade import complete_release, upgrades
+from etcdpilot.workflows.members.release_change import complete_release, upgrades
 from lab.support.extent import LONG
 from tests.support.doubles.simulated_cluster import SimulatedCluster
 from tests.unit.clusters import cluster, planning_input

@@ -33,8 +33,8 @@ from etcdpilot.model.steps.user_steps import (
     SaveUser,
 )
 from etcdpilot.planning.commands.apply import plan
-from etcdpilot.planning.converge.users import unknown_user_refusals, with_users
-from etcdpilot.planning.converge.watches import without_watch_restarts
+from etcdpilot.planning.converge.user_changes import unknown_user_refusals, with_users
+from etcdpilot.planning.converge.watch_restarts import without_watch_restarts
 from tests.support.doubles.simulated_cluster import SimulatedCluster
 from tests.support.doubles.simulation import LineCut
 from tests.support.states import writing

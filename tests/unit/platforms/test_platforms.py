@@ -19,7 +19,7 @@ from etcdpilot.model.steps.steps import (
     StopAndDisable,
 )
 from etcdpilot.planning.commands.apply import plan
-from etcdpilot.planning.commands.restart import stop_plan
+from etcdpilot.planning.commands.restart_plans import stop_plan
 from etcdpilot.platforms.registry import platform_of
 from etcdpilot.workflows.doctor.own_hosts import with_log
 from tests.support.doubles.scenario import Scenario

@@ -166,7 +166,7 @@ def test_changes_of_a_local_cluster_import_nothing_for_ssh():
     ("module", "libraries"),
     [
         ("console.restore_run", {"pydantic", "cryptography.x509"}),
-        ("workflows.members.membership", {"cryptography.x509"}),
+        ("workflows.members.member_edits", {"cryptography.x509"}),
         ("applying.executor", {"cryptography.x509"}),
     ],
 )

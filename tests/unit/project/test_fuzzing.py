@@ -9,9 +9,9 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from etcdpilot.lint.fragments import Fragment, FragmentKind
-from etcdpilot.lint.shell import commands_in
+from etcdpilot.lint.shell_commands import commands_in
 from etcdpilot.lint.texts import Document
-from etcdpilot.lint.units import command_words, read_unit, variables_in
+from etcdpilot.lint.unit_lines import command_words, read_unit, variables_in
 from etcdpilot.rendering.unit import env_quoted
 from etcdpilot.rendering.unit_quoting import quoted
 from lab.generators.fuzz.targets import TARGETS

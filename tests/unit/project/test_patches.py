@@ -37,7 +37,7 @@ def test_only_patches_of_our_names_count():
 from etcdpilot.hosts import lock
 monkeypatch.setattr(lock, "RENEW", "")
 mock.patch.object(lock.Lock, "renew")
-mock.patch("etcdpilot.hosts.lock.RENEW")
+mock.patch("etcdpilot.hosts.lock_on_host.RENEW")
 monkeypatch.setattr(time, "time", None)
 """
     assert count_patches(source) == 3

@@ -10,11 +10,11 @@ from pathlib import Path
 
 import pytest
 
-from etcdpilot.clusterfile import cache
+from etcdpilot.clusterfile import checked_file_cache
 from etcdpilot.clusterfile.load import load
 from etcdpilot.model.json_values import from_json
 from etcdpilot.model.spec.files import FileObservation, FileSpec, LeafCertificate, Text
-from etcdpilot.observing.starts.causes import cause_in
+from etcdpilot.observing.starts.logged_causes import cause_in
 from etcdpilot.platforms.systemd import needs_restart
 from etcdpilot.releases import archives
 from etcdpilot.rendering import first_release
@@ -293,12 +293,12 @@ def test_an_entry_of_other_code_with_the_same_version_is_not_used(tmp_path, entr
     code = tmp_path / "package" / "defaults.py"
     code.parent.mkdir()
     code.write_text("PORT = 1\n")
-    monkeypatch.setattr(cache, "PACKAGE", code.parent)
-    monkeypatch.setattr(cache, "this_code", cache.this_code.__wrapped__)
-    cache.keep(TEXT, tmp_path, load(TEXT))
-    assert cache.recall(TEXT, tmp_path) == load(TEXT)
+    monkeypatch.setattr(checked_file_cache, "PACKAGE", code.parent)
+    monkeypatch.setattr(checked_file_cache, "this_code", checked_file_cache.this_code.__wrapped__)
+    checked_file_cache.keep(TEXT, tmp_path, load(TEXT))
+    assert checked_file_cache.recall(TEXT, tmp_path) == load(TEXT)
     code.write_text("PORT = 12\n")
-    assert cache.recall(TEXT, tmp_path) is None
+    assert checked_file_cache.recall(TEXT, tmp_path) is None
 
 
 @pytest.mark.parametrize("content", [b"\xff", b"ab" * 5, b"\0" * 64])

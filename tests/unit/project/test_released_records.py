@@ -13,7 +13,7 @@ from etcdpilot.backups.state_labels import label_of
 from etcdpilot.libs.snapshot.origins import StateLabel
 from etcdpilot.state.directory import StateFolder, state_root
 from etcdpilot.state.records import BACKUP_MARKS, COPIED_FOR, LAST_BACKUP, OPERATIONS, TIMER_RUNS
-from etcdpilot.state.upkeep import TASKS
+from etcdpilot.state.upkeep_notes import TASKS
 from etcdpilot.workflows.backup.restore_plans import known_cluster_ids
 from etcdpilot.workflows.change.applied_retention import retention_in_force
 from etcdpilot.workflows.context.backup_stores import single_store

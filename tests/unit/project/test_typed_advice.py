@@ -33,16 +33,16 @@ EXEMPT = {
     "It is about another program, or about other files": {
         "applying/consumers.py": "systemctl stop",
         "cli/destroy.py": "mv",
-        "diagnosing/client_side/client_paths.py": "on the primary first",
+        "diagnosing/client_side/client_path_rules.py": "on the primary first",
         "diagnosing/managers/kubeadm_nodes.py": "mv {} {}/",
         "model/reports/disk_room.py": "rm -r",
         "model/spec/managers.py": "delete node",
-        "observing/certificates/consumer_checks.py": "Add the CA",
-        "planning/converge/membership.py": "old names in the cluster file",
+        "observing/certificates/consumer_trust_checks.py": "Add the CA",
+        "planning/converge/membership_refusals.py": "old names in the cluster file",
         "state/shared_problems.py": "mv",
         "state/shelf.py": "Upgrade the server",
         "workflows/context/state_places.py": "mv",
-        "workflows/doctor/timers.py": "systemctl disable",
+        "workflows/doctor/timer_probes.py": "systemctl disable",
         "workflows/members/chart_migration.py": "Rename it.",
     },
     "It sets aside the files of a node that has a new address": {
@@ -60,12 +60,12 @@ EXEMPT = {
     },
     "It forbids or explains": {
         "backups/plain_snapshot.py": "an etcd that is running",
-        "diagnosing/client_side/consumers.py": "The kubelet would",
-        "diagnosing/database/histories.py": "Do not start",
+        "diagnosing/client_side/consumer_rules.py": "The kubelet would",
+        "diagnosing/database/history_rules.py": "Do not start",
         "model/plans/pod_claims.py": "does not stop",
     },
     "It stops the cluster from before a restore, whose quorum is the danger": {
-        "diagnosing/database/returned.py": "cannot log in",
+        "diagnosing/database/returned_member_rules.py": "cannot log in",
     },
 }
 

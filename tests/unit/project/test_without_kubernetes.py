@@ -51,7 +51,7 @@ def test_only_what_talks_to_kubernetes_needs_the_extra_and_says_so(tmp_path: Pat
     )
     assert done.returncode == 0, done.stderr
     results, failed = json.loads(done.stdout)
-    assert failed == ["etcdpilot.kube.channels"]
+    assert failed == ["etcdpilot.kube.websocket_channels"]
     for line in WORKING:
         assert results[line][0] == 0, results[line]
     for line in NEEDING:

@@ -20,7 +20,7 @@ from etcdpilot.model.etcd.versions import Version
 from etcdpilot.model.spec.cluster import Archive, Directory
 from etcdpilot.releases import archives, automatic, local_binaries, packages, timeouts
 from etcdpilot.releases.binaries import provide_now
-from etcdpilot.releases.cache import place_of
+from etcdpilot.releases.binary_cache import place_of
 from etcdpilot.releases.local_binaries import HERE, SMALLEST_ETCD, LocalBinary, version_of
 from etcdpilot.releases.timeouts import Patience, first_answer, patient
 from tests.unit.virtual_time import VirtualTime

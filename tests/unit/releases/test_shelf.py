@@ -9,8 +9,8 @@ import pytest
 
 from etcdpilot.model.errors import Refused
 from etcdpilot.model.etcd.versions import Version
-from etcdpilot.releases.shelf import shelf_of
-from etcdpilot.workflows.members.upgrade import complete_release, upgrades
+from etcdpilot.releases.named_releases import shelf_of
+from etcdpilot.workflows.members.release_change import complete_release, upgrades
 from tests.unit.clusters import cluster
 
 ALL = ("3.2.21", "3.3.15", "3.4.23", "3.5.1", "3.5.30", "3.5.35", "3.6.2", "3.6.16")

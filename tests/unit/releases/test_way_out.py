@@ -20,11 +20,11 @@ from etcdpilot.model.errors import SpecError, install_command
 from etcdpilot.model.etcd.versions import Version
 from etcdpilot.releases import local_binaries
 from etcdpilot.releases.binaries import checked_directory
-from etcdpilot.releases.cache import keep_programs
+from etcdpilot.releases.binary_cache import keep_programs
 from etcdpilot.releases.local_binaries import HERE, named
 from etcdpilot.rendering.schedule import Job
 from etcdpilot.workflows.timers.systemd_timer import with_environment
-from etcdpilot.workflows.upkeep.heartbeat import send_heartbeat
+from etcdpilot.workflows.upkeep.dead_mans_switch import send_heartbeat
 from lab.support.paths import ROOT
 from tests.unit.clusters import cluster
 

@@ -12,8 +12,8 @@ import yaml
 from etcdpilot.model.spec.consumers import ConsumerSpec, Program
 from etcdpilot.model.spec.logins import HostKeys, Ssh
 from etcdpilot.rendering.consumer_commands import check_command
+from etcdpilot.rendering.consumer_connections import ConsumerAccess, consumer_lines
 from etcdpilot.rendering.consumer_settings import from_template, read_settings, with_settings
-from etcdpilot.rendering.consumers import ConsumerAccess, consumer_lines
 
 NEW = ("https://10.0.1.11:2379", "https://10.0.1.12:2379", "https://10.0.1.13:2379")
 ACCESS = ConsumerAccess(NEW, "/pki/ca.crt", "/pki/etcd.crt", "/pki/etcd.key")

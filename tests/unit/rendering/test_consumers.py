@@ -9,8 +9,8 @@ import yaml
 
 from etcdpilot.model.etcd.versions import Version
 from etcdpilot.model.spec.consumers import Program
+from etcdpilot.rendering.consumer_connections import ConsumerAccess, consumer_lines, too_old_for
 from etcdpilot.rendering.consumer_settings import read_settings
-from etcdpilot.rendering.consumers import ConsumerAccess, consumer_lines, too_old_for
 
 URLS = ("https://10.0.1.10:2379", "https://10.0.1.11:2379")
 SECURE = ConsumerAccess(URLS, "/pki/ca.crt", "/pki/client.crt", "/pki/client.key")

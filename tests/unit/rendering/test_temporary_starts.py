@@ -11,7 +11,7 @@ from etcdpilot.diagnosing.members import by_hand
 from etcdpilot.model.etcd.versions import Version
 from etcdpilot.model.reports.evidence import NOT_ASKED, ClusterEvidence, MemberEvidence
 from etcdpilot.model.spec.managers import PLAIN
-from etcdpilot.rendering.stand_in import stand_in_options
+from etcdpilot.rendering.stand_in_options import stand_in_options
 
 
 @pytest.mark.parametrize(

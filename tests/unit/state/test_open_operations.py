@@ -24,12 +24,12 @@ from etcdpilot.planning.commands.open_operations import (
     operation_refusals,
     second_exit,
 )
-from etcdpilot.state.consumer_restarts import note_resumed, paused_programs
+from etcdpilot.state.consumer_records import note_resumed, paused_programs
 from etcdpilot.state.directory import StateFolder
 from etcdpilot.state.lock import locked
 from etcdpilot.state.records import IDENTITY, Identity
 from etcdpilot.state.restores import begun, last_restore, note_restore
-from etcdpilot.state.rotation import ended_rotation, note_rotation
+from etcdpilot.state.rotation_authorities import ended_rotation, note_rotation
 from etcdpilot.workflows.change.open_operations import binding_operations
 from tests.support.commands_by_effect import CHANGE_NO_RECORD, LOOKING
 from tests.support.states import RecordsInMemory

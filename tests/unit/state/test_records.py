@@ -15,17 +15,17 @@ from etcdpilot.model.errors import Busy, SpecError
 from etcdpilot.model.spec.users import Login, UserSpec
 from etcdpilot.model.state.operations import OpenOperation, OperationKind
 from etcdpilot.state import records
-from etcdpilot.state.consumer_restarts import note_paused, paused_programs
+from etcdpilot.state.consumer_records import note_paused, paused_programs
 from etcdpilot.state.directory import KeptPair, StateFolder
 from etcdpilot.state.export import exported_records, files_of, import_state, payload_of
-from etcdpilot.state.generations import HAD_HERE, KEPT_FILE
-from etcdpilot.state.journal import Journal, entries
+from etcdpilot.state.generation_records import HAD_HERE, KEPT_FILE
 from etcdpilot.state.lock import locked
 from etcdpilot.state.record_types import Note, Record, Stored
 from etcdpilot.state.records import ADDRESSES, AUTHORITIES, IDENTITY, SCHEDULES, Identity
 from etcdpilot.state.schedules import note_members
+from etcdpilot.state.step_journal import Journal, entries
 from etcdpilot.state.store import RecordPlaces
-from etcdpilot.state.users import password_of, provide_password
+from etcdpilot.state.user_passwords import password_of, provide_password
 from lab.support.paths import TESTS
 from tests.support.states import RecordsInMemory
 

@@ -15,7 +15,7 @@ import pytest
 from click.testing import CliRunner
 
 from etcdpilot.cli.main import main
-from etcdpilot.clusterfile.adopted import adopted_file
+from etcdpilot.clusterfile.adopted_cluster_file import adopted_file
 from etcdpilot.clusterfile.edit import add_member
 from etcdpilot.clusterfile.load import load
 from etcdpilot.clusterfile.write import BACKUP_SECTION
@@ -53,20 +53,20 @@ from etcdpilot.model.steps.steps import (
 )
 from etcdpilot.observing.installed.adoptable_members import for_adoption, members_in_force
 from etcdpilot.pki.authority import issue, make_authority
-from etcdpilot.planning.checks.adopted import comparable
+from etcdpilot.planning.checks.adopted_checks import comparable
 from etcdpilot.planning.commands.apply import plan
-from etcdpilot.planning.commands.rescue import rescue_plan
-from etcdpilot.planning.commands.restart import restart_plan, stop_plan
-from etcdpilot.planning.commands.rotation import renewal_plan, rotation_plan
-from etcdpilot.planning.converge.destroy import destroy_plan
+from etcdpilot.planning.commands.rescue_plan import rescue_plan
+from etcdpilot.planning.commands.restart_plans import restart_plan, stop_plan
+from etcdpilot.planning.commands.rotation_plan import renewal_plan, rotation_plan
+from etcdpilot.planning.converge.destroy_plan import destroy_plan
 from etcdpilot.rendering.options import initial_cluster, member_options
 from etcdpilot.rendering.process_options import options_that_differ, running_options
 from etcdpilot.state.directory import KeptPair, StateFolder
 from etcdpilot.state.records import MACHINES
 from etcdpilot.workflows.context import adopted_state
 from etcdpilot.workflows.context.machines import document_of
-from etcdpilot.workflows.members import adopt
-from etcdpilot.workflows.members.migrate import next_name
+from etcdpilot.workflows.members import adopt_cluster
+from etcdpilot.workflows.members.move_to_hosts import next_name
 from lab.support.paths import TESTS
 from tests.support.doubles.clock import EPOCH
 from tests.support.doubles.scenario import Scenario
@@ -125,9 +125,9 @@ def test_adopt_says_that_a_release_is_not_supported(monkeypatch: pytest.MonkeyPa
     text = adopted_file(cluster)
 
     async def describe(asked):
-        return adopt.Adoption(text, cluster)
+        return adopt_cluster.Adoption(text, cluster)
 
-    monkeypatch.setattr("etcdpilot.workflows.members.adopt.describe", describe)
+    monkeypatch.setattr("etcdpilot.workflows.members.adopt_cluster.describe", describe)
     ended = CliRunner().invoke(main, ["adopt", "10.77.0.11"])
     assert ended.stdout == f"{text}{BACKUP_SECTION}\n" and "older than 3.4" in ended.stderr
 
@@ -357,12 +357,12 @@ async def test_a_process_whose_options_cannot_be_read_is_not_adopted(
 ) -> None:
     options = {"name": "a", "advertise-client-urls": "://;"}
 
-    async def read_hosts_of(hosts: adopt.Hosts) -> tuple[list[InstalledMember], list]:
+    async def read_hosts_of(hosts: adopt_cluster.Hosts) -> tuple[list[InstalledMember], list]:
         return [adoptable(login, "", "nobody", "/tmp/x", options) for login in hosts], []
 
-    monkeypatch.setattr(adopt, "read_hosts_of", read_hosts_of)
+    monkeypatch.setattr(adopt_cluster, "read_hosts_of", read_hosts_of)
     with pytest.raises(Refused, match="options that cannot be read"):
-        await adopt.describe(adopt.AdoptionOptions(("10.0.0.1",)))
+        await adopt_cluster.describe(adopt_cluster.AdoptionOptions(("10.0.0.1",)))
 
 
 def test_a_repeated_migration_still_says_what_kubeadm_needs(

@@ -4,7 +4,7 @@ from datetime import timedelta
 
 import pytest
 
-from etcdpilot.clusterfile.adopted import adopted_file, sort_settings
+from etcdpilot.clusterfile.adopted_cluster_file import adopted_file, sort_settings
 from etcdpilot.clusterfile.edit import add_member
 from etcdpilot.clusterfile.load import load
 from etcdpilot.model.spec.certificates import AuthoritySpec, CertificateSpec, Purpose
@@ -13,7 +13,7 @@ from etcdpilot.model.state.adoptable import AdoptedCluster
 from etcdpilot.model.state.used_certificates import UsedCertificate
 from etcdpilot.observing.installed.dated_certificates import certificates_in
 from etcdpilot.pki.authority import issue, make_authority
-from etcdpilot.planning.commands.adoption import AdoptionCandidate
+from etcdpilot.planning.commands.adoption_plan import AdoptionCandidate
 from etcdpilot.rendering.certificate_files import peer_certificate, server_certificate
 from etcdpilot.rendering.unit import unit
 from etcdpilot.workflows.members.adoption_effects import certificate_notices, with_certificate_names

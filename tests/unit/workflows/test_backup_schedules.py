@@ -15,13 +15,13 @@ import pytest
 from click.testing import CliRunner, Result
 
 from etcdpilot.backups.catalogue import manifest_bytes
-from etcdpilot.backups.directory import DirectoryStore
+from etcdpilot.backups.directory_store import DirectoryStore
 from etcdpilot.backups.host_snapshots import HostSnapshot, NotKept, find, not_collected, why_overdue
-from etcdpilot.backups.save import Saved
+from etcdpilot.backups.saving import Saved
 from etcdpilot.backups.verification import backup_named
 from etcdpilot.cli.main import main
-from etcdpilot.console.findings.status import backups_text
-from etcdpilot.hosts.scripts.snapshots import Listed
+from etcdpilot.console.findings.status_output import backups_text
+from etcdpilot.hosts.scripts.timer_snapshots import Listed
 from etcdpilot.libs.snapshot.values import RetentionPolicy
 from etcdpilot.model.errors import Busy, HostFailed, SpecError
 from etcdpilot.model.etcd.v2_api import V2Store
@@ -34,7 +34,7 @@ from etcdpilot.model.state.recorded_state import RecordedState
 from etcdpilot.model.steps.steps import FreeHosts, WriteFiles
 from etcdpilot.model.steps.timer_steps import StartTimers
 from etcdpilot.model.steps.user_steps import EnableAuthentication
-from etcdpilot.planning.converge.schedule import schedule_plan
+from etcdpilot.planning.converge.snapshot_timers import schedule_plan
 from etcdpilot.rendering.schedule import enabled_timer, on_members
 from etcdpilot.state import schedules
 from etcdpilot.state.directory import StateFolder
@@ -53,7 +53,7 @@ from etcdpilot.workflows.backup.prune import Pruned
 from etcdpilot.workflows.backup.store_checks import StoreCheck
 from etcdpilot.workflows.change.known_backups import known_backups
 from etcdpilot.workflows.timers import systemd_timer
-from etcdpilot.workflows.upkeep import maintenance
+from etcdpilot.workflows.upkeep import maintenance_run
 from tests.support.doubles.simulated_cluster import SimulatedCluster
 from tests.support.doubles.simulated_host import SimulatedHost
 from tests.support.states import writing
@@ -404,7 +404,7 @@ def test_scheduled_backups_of_an_external_cluster_replace_old_ones(
 
     monkeypatch.setattr("etcdpilot.cli.backup.save.opened", lambda *_, **__: nullcontext())
     monkeypatch.setattr("etcdpilot.workflows.backup.backups.take_backup", take_backup)
-    monkeypatch.setattr("etcdpilot.console.results.backups.saved_text", str)
+    monkeypatch.setattr("etcdpilot.console.results.backup_output.saved_text", str)
     monkeypatch.setattr("etcdpilot.workflows.backup.prune.prune", prune)
     (tmp_path / "cluster.yaml").write_text(f"{EXTERNAL}backup: {{keep: {{daily: 7}}}}\n")
     result = run(tmp_path, "backup", "save", "--scheduled")
@@ -478,7 +478,7 @@ def test_the_line_for_cron_replaces_one_for_backups_alone(
 
 def test_a_dry_run_of_upkeep_names_the_backup_that_follows_a_restore(tmp_path, monkeypatch) -> None:
     write_built_cluster(tmp_path)
-    monkeypatch.setattr(maintenance, "due_tasks", lambda *_: ())
+    monkeypatch.setattr(maintenance_run, "due_tasks", lambda *_: ())
     assert "backup" not in run(tmp_path, "upkeep", "run", "--dry-run").output
-    monkeypatch.setattr(maintenance, "predates_restore", lambda _: True)
+    monkeypatch.setattr(maintenance_run, "predates_restore", lambda _: True)
     assert "backup" in run(tmp_path, "upkeep", "run", "--dry-run").output

@@ -12,7 +12,7 @@ from etcdpilot.model.reports.maintenance import AcceptedWarning
 from etcdpilot.state.directory import StateFolder
 from etcdpilot.state.last_backup import MOST_DAMAGED, note_damage
 from etcdpilot.state.records import DAMAGED_COPIES, FORMER, Former
-from etcdpilot.state.upkeep import ACCEPTED
+from etcdpilot.state.upkeep_notes import ACCEPTED
 from etcdpilot.workflows.backup.prune import awaiting_decision
 from etcdpilot.workflows.upkeep.backup_warnings import MOST_SPARED, deleted_keys, other_sites
 from tests.support.states import writing

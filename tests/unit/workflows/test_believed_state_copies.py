@@ -6,7 +6,7 @@ from datetime import UTC, datetime
 import pyrage
 import pytest
 
-from etcdpilot.libs.envelope.keys import identities_in, recipient_of
+from etcdpilot.libs.envelope.age_keys import identities_in, recipient_of
 from etcdpilot.libs.envelope.signatures import new_signing_key
 from etcdpilot.model.advice import Command
 from etcdpilot.model.errors import Refused

@@ -6,7 +6,7 @@ from unittest.mock import AsyncMock, MagicMock, Mock
 
 import pytest
 
-from etcdpilot.diagnosing.database.histories import answering_copies
+from etcdpilot.diagnosing.database.history_rules import answering_copies
 from etcdpilot.diagnosing.pods.pod_faults import with_pod_faults
 from etcdpilot.etcd.cluster_connection import ClientConfig
 from etcdpilot.model.advice import Remedy

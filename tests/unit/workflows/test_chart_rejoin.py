@@ -14,7 +14,7 @@ from unittest.mock import AsyncMock, Mock
 import pytest
 
 from etcdpilot.applying.volume_rejoin import VolumeRejoin
-from etcdpilot.console.repair.report import report_text
+from etcdpilot.console.repair.repair_summary import report_text
 from etcdpilot.etcd.errors import NotYet
 from etcdpilot.hosts.data_directory.member_data import LOOK, MemberData
 from etcdpilot.model.errors import StalePlanError

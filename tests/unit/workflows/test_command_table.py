@@ -28,8 +28,8 @@ from etcdpilot.model.spec.cluster import ClientAccess
 from etcdpilot.model.state.rotation import Rotation, RotationPhase
 from etcdpilot.planning.commands import open_operations
 from etcdpilot.state.records import IDENTITY, Identity
-from etcdpilot.state.rotation import note_rotation
-from etcdpilot.workflows.commands.table import (
+from etcdpilot.state.rotation_authorities import note_rotation
+from etcdpilot.workflows.commands.command_table import (
     TABLE,
     NeedsCommandLine,
     open_change,
@@ -94,7 +94,9 @@ def cluster(file, monkeypatch):
 
     monkeypatch.setattr("etcdpilot.workflows.change.execute.read_and_edit", intercept)
     monkeypatch.setattr("etcdpilot.cli.member.require_records", lambda *_: None)
-    monkeypatch.setattr("etcdpilot.workflows.members.upgrade.read_export", lambda _: frozenset())
+    monkeypatch.setattr(
+        "etcdpilot.workflows.members.release_change.read_export", lambda _: frozenset()
+    )
     monkeypatch.chdir(file.parent)
     text = set_version(file.read_text(), "3.5.37")
     file.write_text(set_option(text, "enable-v2", "true"))
@@ -217,7 +219,7 @@ def test_an_external_cluster_has_only_the_changes_that_need_no_hosts():
 
 
 def test_the_table_loads_no_use_case_before_it_is_needed():
-    program = "import sys, etcdpilot.workflows.commands.table; print(*sys.modules)"
+    program = "import sys, etcdpilot.workflows.commands.command_table; print(*sys.modules)"
     modules = subprocess.check_output([sys.executable, "-c", program], text=True).split()
     folders = {name.split(".")[2] for name in modules if name.startswith("etcdpilot.workflows.")}
     assert folders == {"change", "commands", "context"}

@@ -36,7 +36,7 @@ from etcdpilot.model.state.membership import Membership
 from etcdpilot.model.state.observation import EtcdObservation, Marker, Observation
 from etcdpilot.model.state.operations import OpenOperation, OperationKind
 from etcdpilot.model.state.recorded_state import RecordedState
-from etcdpilot.planning.checks.ownership import is_a_strangers
+from etcdpilot.planning.checks.ownership_checks import is_a_strangers
 from etcdpilot.releases.local_binaries import HERE
 from etcdpilot.state.directory import StateFolder
 from etcdpilot.state.records import ADDRESSES, IDENTITY, Identity
@@ -49,9 +49,9 @@ from etcdpilot.workflows.change.interface import Change, ChangeOutcome, CurrentF
 from etcdpilot.workflows.context import cluster_context, cluster_file
 from etcdpilot.workflows.context.cluster import Cluster
 from etcdpilot.workflows.context.cluster_context import ClusterContext
-from etcdpilot.workflows.members import membership as members
-from etcdpilot.workflows.members.destroy import Destruction, require_all_reached
-from etcdpilot.workflows.members.upgrade import upgrade_to
+from etcdpilot.workflows.members import member_edits
+from etcdpilot.workflows.members.cluster_removal import Destruction, require_all_reached
+from etcdpilot.workflows.members.release_change import upgrade_to
 from etcdpilot.workflows.pki import ca_rotation
 from etcdpilot.workflows.pki.ca_rotation import CaRotation
 from etcdpilot.workflows.plan_files import make_plan
@@ -177,8 +177,8 @@ async def test_a_member_that_a_restore_has_left_out_can_be_replaced(
         rows = (replace(x, state="voting") if x.name == "a" else x for x in found.members)
         return replace(found, members=tuple(rows))
 
-    monkeypatch.setattr("etcdpilot.workflows.members.membership.status_of_cluster", status)
-    edit = members.replace("b", "10.0.0.9", frozenset()).edit
+    monkeypatch.setattr("etcdpilot.workflows.members.member_edits.status_of_cluster", status)
+    edit = member_edits.replace("b", "10.0.0.9", frozenset()).edit
     assert edit is not None
     new = await edit(
         CurrentFile(
@@ -210,7 +210,7 @@ def test_a_new_local_member_gets_the_given_port_and_a_free_one(file: Path) -> No
     wanted, _ = cluster_file.interpret(file.read_text(), file)
     current = CurrentFile(file, file.read_text(), wanted, StateFolder(file.parent / "state"))
     for ports in ((2500, None), (None, 2500)):
-        text = members.with_member(current, "etcd-3", None, *ports)
+        text = member_edits.with_member(current, "etcd-3", None, *ports)
         new = cluster_file.interpret(text, file)[0].member("etcd-3")
         urls = new.advertise_client_urls if ports[0] else new.advertise_peer_urls
         assert urls == ("https://127.0.0.1:2500",)
@@ -220,9 +220,9 @@ def test_a_new_local_member_gets_no_port_of_one_that_is_down(file: Path, monkeyp
     wanted, _ = cluster_file.interpret(file.read_text(), file)
     first = wanted.members[0]
     used = [int(x.rpartition(":")[2]) for x in first.listen_client_urls + first.listen_peer_urls]
-    monkeypatch.setattr(members, "free_ports", lambda _: iter([*used, 2600, 2601]))
+    monkeypatch.setattr(member_edits, "free_ports", lambda _: iter([*used, 2600, 2601]))
     current = CurrentFile(file, file.read_text(), wanted, StateFolder(file.parent / "state"))
-    text = members.with_member(current, "etcd-3", None, None, None)
+    text = member_edits.with_member(current, "etcd-3", None, None, None)
     new = cluster_file.interpret(text, file)[0].member("etcd-3")
     assert new.advertise_client_urls == ("https://127.0.0.1:2600",)
 

@@ -17,7 +17,7 @@ from etcdpilot.model.errors import Refused, SpecError
 from etcdpilot.model.etcd.answers import MemberEntry
 from etcdpilot.model.spec.cluster import ClientAccess
 from etcdpilot.model.unreachable import NoAnswer
-from etcdpilot.observing.members.external import endpoints_of, names_of
+from etcdpilot.observing.members.external_endpoints import endpoints_of, names_of
 from etcdpilot.workflows.context.external import option_for
 
 OURS = "name: prod\netcd: {version: 3.5.37}\nmembers: [{name: etcd-0, host: 10.0.0.1}]\n"

@@ -8,8 +8,8 @@ from types import SimpleNamespace
 
 import pytest
 
-from etcdpilot.console.results import external_members
-from etcdpilot.console.results.external_members import Newcomer, start_instructions
+from etcdpilot.console.results import external_member_output
+from etcdpilot.console.results.external_member_output import Newcomer, start_instructions
 from etcdpilot.model.advice import Command
 from etcdpilot.model.errors import HostFailed, Refused, SpecError
 from etcdpilot.model.etcd.answers import Header, MemberEntry, MemberStatus
@@ -17,13 +17,13 @@ from etcdpilot.model.knowledge import Known, Unknown
 from etcdpilot.model.plans.plans import PlanningInput
 from etcdpilot.model.spec.cluster import ClientAccess, RosterEntry
 from etcdpilot.model.spec.embedded_etcd import K0s, K3s, Rancher, Rke2
-from etcdpilot.model.spec.external import external_cluster
+from etcdpilot.model.spec.external_cluster import external_cluster
 from etcdpilot.model.spec.managers import Kubeadm, Manager
 from etcdpilot.model.state.membership import Membership, MemberState
 from etcdpilot.model.state.observation import EtcdObservation, Observation
 from etcdpilot.model.state.recorded_state import RecordedState
 from etcdpilot.observing.members.signs import membership
-from etcdpilot.planning.commands.external_members import (
+from etcdpilot.planning.commands.external_member_plans import (
     join_plan,
     leave_plan,
     move_plan,
@@ -31,7 +31,7 @@ from etcdpilot.planning.commands.external_members import (
     replace_plan,
     with_newcomer,
 )
-from etcdpilot.planning.commands.space import ill_health
+from etcdpilot.planning.commands.space_plans import ill_health
 from etcdpilot.state.records import Identity
 from etcdpilot.workflows.members.external_members import leave, substitute
 
@@ -187,7 +187,7 @@ async def test_a_replacement_needs_the_name_of_the_member_not_its_id() -> None:
 
 def test_a_member_with_a_new_address_must_restart_also_if_it_was_named_by_its_id() -> None:
     row = SimpleNamespace(name="c", id="a3", peer_urls=("http://10.0.0.9:2380",))
-    text = external_members.moved_text("00a3", SimpleNamespace(members=(row,)), 1)
+    text = external_member_output.moved_text("00a3", SimpleNamespace(members=(row,)), 1)
     assert "--initial-advertise-peer-urls=http://10.0.0.9:2380" in text
 
 

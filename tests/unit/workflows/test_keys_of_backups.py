@@ -7,8 +7,8 @@ import pytest
 
 from etcdpilot.libs.key_value import KeyValue
 from etcdpilot.libs.snapshot.bbolt import BoltFile
-from etcdpilot.libs.snapshot.diff import differences
 from etcdpilot.libs.snapshot.events import record_name, record_value
+from etcdpilot.libs.snapshot.snapshot_diff import differences
 from etcdpilot.libs.snapshot.writer import write_snapshot
 from etcdpilot.observing.keys.key_counts import ExtraTime
 from etcdpilot.workflows.keys.backup_keys import sorted_keys

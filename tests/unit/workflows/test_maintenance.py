@@ -45,28 +45,28 @@ from etcdpilot.model.steps.steps import (
 )
 from etcdpilot.model.steps.user_steps import EnableAuthentication
 from etcdpilot.planning.checks.proof import planned_steps
-from etcdpilot.planning.commands.maintenance import (
+from etcdpilot.planning.commands.maintenance_tasks import (
     default_schedule,
     due_tasks,
     intervals,
     reason_to_wait,
 )
-from etcdpilot.planning.commands.rotation import due_renewals_plan
+from etcdpilot.planning.commands.rotation_plan import due_renewals_plan
 from etcdpilot.planning.repair.policy import other_changes, reason_to_look_again
 from etcdpilot.rendering.schedule import Job, service_text, timer_text
 from etcdpilot.state.directory import StateFolder
 from etcdpilot.state.records import IDENTITY, Identity
-from etcdpilot.state.upkeep import TASKS, only_run
+from etcdpilot.state.upkeep_notes import TASKS, only_run
 from etcdpilot.workflows.change import operations
 from etcdpilot.workflows.change.interface import CurrentFile
 from etcdpilot.workflows.context.cluster import Cluster
-from etcdpilot.workflows.members.destroy import archive
+from etcdpilot.workflows.members.cluster_removal import archive
 from etcdpilot.workflows.plan_files import applying_proposal
 from etcdpilot.workflows.timers import systemd_timer
 from etcdpilot.workflows.timers.jobs import upkeep_job
 from etcdpilot.workflows.timers.systemd_timer import Installed
 from etcdpilot.workflows.timers.timer_changes import install_timer
-from etcdpilot.workflows.upkeep import maintenance
+from etcdpilot.workflows.upkeep import maintenance_run
 from etcdpilot.workflows.upkeep.unattended import Postponed, SpareUnusable, change_for
 from tests.support.states import writing
 from tests.unit.clusters import cluster
@@ -335,7 +335,7 @@ def test_a_timer_that_cannot_log_in_is_told_about_the_ssh_agent(
     async def check_access(_: object) -> tuple[Proof]:
         return (Proof(what, "etcd-1", False, "It failed."),)
 
-    monkeypatch.setattr("etcdpilot.workflows.upkeep.access.check_access", check_access)
+    monkeypatch.setattr("etcdpilot.workflows.upkeep.run_access.check_access", check_access)
     (tmp_path / "cluster.yaml").write_text(ON_HOSTS)
     words = ["upkeep", "run", "--scheduled", "--check", "-f", str(tmp_path / "cluster.yaml")]
     result = CliRunner().invoke(main, words)
@@ -455,11 +455,11 @@ async def test_free_space_is_reported_if_no_run_meets_a_window(
     record = after(Outcome.WAITING, now - days * DAY, Task.DEFRAGMENT)
     state.note(TASKS, record.with_result(record.tasks[0].result, now))
     result = TaskResult(Task.DOCTOR, Outcome.DONE, "", (Trouble("free", "", code="DATA-007"),))
-    monkeypatch.setattr(maintenance, "doctor_result", lambda _: result)
-    monkeypatch.setattr(maintenance, "note_losses", lambda *_: None)
+    monkeypatch.setattr(maintenance_run, "doctor_result", lambda _: result)
+    monkeypatch.setattr(maintenance_run, "note_losses", lambda *_: None)
     diagnosis = SimpleNamespace(evidence=None)
     maintained = SimpleNamespace(state=state, diagnose=lambda: asyncio.sleep(0, diagnosis))
-    assert bool((await maintenance.diagnose(maintained)).troubles) == is_reported
+    assert bool((await maintenance_run.diagnose(maintained)).troubles) == is_reported
 
 
 def test_the_log_of_a_local_member_keeps_its_last_lines_and_its_writer(tmp_path):
@@ -469,7 +469,7 @@ def test_the_log_of_a_local_member_keeps_its_last_lines_and_its_writer(tmp_path)
     log, line = tmp_path / "etcd.log", b"x" * 999
     with log.open("ab", buffering=0) as output:
         output.write((line + b"\n") * (growing_logs.LARGEST // len(line)) + b"last\n")
-        maintenance.trim_logs(SimpleNamespace(wanted=replace(wanted, members=(member,))))
+        maintenance_run.trim_logs(SimpleNamespace(wanted=replace(wanted, members=(member,))))
         output.write(b"next\n")
     *earlier, last, following = log.read_bytes().splitlines()
     assert (set(earlier), last, following) == ({line}, b"last", b"next")

@@ -35,10 +35,10 @@ from etcdpilot.model.spec.upkeep_policy import (
     SentNotices,
     UpkeepPolicy,
 )
-from etcdpilot.planning.commands.maintenance import new_notices
+from etcdpilot.planning.commands.maintenance_tasks import new_notices
 from etcdpilot.state.directory import StateFolder
-from etcdpilot.state.upkeep import NOTICES, TASKS
-from etcdpilot.workflows.upkeep.maintenance import result_of
+from etcdpilot.state.upkeep_notes import NOTICES, TASKS
+from etcdpilot.workflows.upkeep.maintenance_run import result_of
 from etcdpilot.workflows.upkeep.sender import notify
 
 NOW = datetime(2026, 3, 2, tzinfo=UTC)

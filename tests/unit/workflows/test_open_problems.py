@@ -19,8 +19,8 @@ from etcdpilot.model.reports.maintenance import (
     UpkeepRecord,
 )
 from etcdpilot.model.spec.upkeep_policy import Action, AutomaticChange, Proposal, SentNotices
-from etcdpilot.planning.commands.maintenance import KEPT_WORDINGS, new_notices, still_known
-from etcdpilot.state.migrate import UPKEEP, present_note
+from etcdpilot.planning.commands.maintenance_tasks import KEPT_WORDINGS, new_notices, still_known
+from etcdpilot.state.format_versions import UPKEEP, present_note
 from etcdpilot.state.store import RecordPlaces
 
 START, DAY = datetime(2026, 3, 2, tzinfo=UTC), timedelta(days=1)

@@ -7,7 +7,7 @@ from unittest.mock import AsyncMock
 
 import pytest
 
-from etcdpilot.console.repair.report import report_text
+from etcdpilot.console.repair.repair_summary import report_text
 from etcdpilot.hosts.data_directory.member_data import MemberData
 from etcdpilot.hosts.foreign.this_machine import LocalMachine
 from etcdpilot.libs.snapshot.tables import StoredMember

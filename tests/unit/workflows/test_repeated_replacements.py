@@ -11,15 +11,15 @@ from etcdpilot.model.member_refs import retired
 from etcdpilot.model.plans.plans import Plan
 from etcdpilot.model.reports.status import Status
 from etcdpilot.planning.commands.apply import plan as apply_plan
-from etcdpilot.planning.commands.up import is_housekeeping
-from etcdpilot.planning.converge.membership import REDUCED_REDUNDANCY
+from etcdpilot.planning.commands.up_plan import is_housekeeping
+from etcdpilot.planning.converge.membership_refusals import REDUCED_REDUNDANCY
 from etcdpilot.planning.repair.policy import other_changes
 from etcdpilot.state.records import MACHINES
 from etcdpilot.workflows.change.interface import CurrentFile
 from etcdpilot.workflows.context import cluster_file
 from etcdpilot.workflows.context.cluster_context import ClusterContext
 from etcdpilot.workflows.context.machines import document_of, former_machines, left_machines
-from etcdpilot.workflows.members import membership
+from etcdpilot.workflows.members import member_edits
 from tests.support.diagnoses import status_from
 from tests.support.doubles.simulated_cluster import SimulatedCluster
 from tests.support.states import writing
@@ -52,7 +52,7 @@ class Replacement:
         return status_from(context.wanted, site.etcd_observation(), site.recorded)
 
     async def edit(self, text: str, host: str) -> str:
-        edit = membership.replace("b", host, frozenset()).edit
+        edit = member_edits.replace("b", host, frozenset()).edit
         assert edit is not None
         wanted = cluster_file.interpret(text, self.path)[0]
         return await edit(CurrentFile(self.path, text, wanted, self.state))
@@ -72,7 +72,7 @@ class Replacement:
 @pytest.fixture
 def replacement(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Replacement:
     made = Replacement(tmp_path)
-    monkeypatch.setattr(membership, "status_of_cluster", made.status)
+    monkeypatch.setattr(member_edits, "status_of_cluster", made.status)
     return made
 
 

@@ -19,7 +19,7 @@ from etcdpilot.applying.engine import carry_out
 from etcdpilot.backups.interface import StoreFailed
 from etcdpilot.backups.keyring import Keyring
 from etcdpilot.cli.backup.drill import record_success
-from etcdpilot.diagnosing.database.returned import returned_members
+from etcdpilot.diagnosing.database.returned_member_rules import returned_members
 from etcdpilot.libs.key_value import KeyValue
 from etcdpilot.libs.snapshot.tables import StoredLease
 from etcdpilot.model.errors import ClusterFailed

@@ -12,7 +12,7 @@ from etcdpilot.diagnosing.summary.upkeep_result import doctor_result
 from etcdpilot.model.reports.maintenance import UpkeepRecord
 from etcdpilot.model.state.locks import RunningChange
 from etcdpilot.state.directory import StateFolder
-from etcdpilot.state.upkeep import TASKS
+from etcdpilot.state.upkeep_notes import TASKS
 from etcdpilot.workflows.repair.advice import during_change
 from tests.unit.doctor_evidence import cluster_evidence, dead
 

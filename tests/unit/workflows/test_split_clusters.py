@@ -15,10 +15,10 @@ from etcdpilot.model.knowledge import Known, Unknown
 from etcdpilot.model.reports.starts import DataReport, StartEvidence
 from etcdpilot.model.spec.logins import HostArgument
 from etcdpilot.observing.installed.adoptable_members import question_of
-from etcdpilot.planning.commands.adoption import AdoptionCandidate, identify
+from etcdpilot.planning.commands.adoption_plan import AdoptionCandidate, identify
 from etcdpilot.workflows.context import kubeadm_members
 from etcdpilot.workflows.context.kubeadm_members import KnownPeers, listed_by
-from etcdpilot.workflows.members import adopt
+from etcdpilot.workflows.members import adopt_cluster
 from tests.unit.observing.fake_machine import adoptable
 from tests.unit.planning.kubeadm_inputs import FILE, entry
 
@@ -74,11 +74,11 @@ async def test_adopt_does_not_ask_for_the_host_of_a_member_that_has_formed_anoth
         answer = Known(answers.pop(0))
         return SimpleNamespace(status=lambda _: answer)
 
-    monkeypatch.setattr(adopt, "ask_members", ask_members)
-    hosts, asked = {found(x).login: None for x in (2, 3)}, adopt.AdoptionOptions(())
-    await adopt.require_all_that_work(identity, hosts, None, asked)
+    monkeypatch.setattr(adopt_cluster, "ask_members", ask_members)
+    hosts, asked = {found(x).login: None for x in (2, 3)}, adopt_cluster.AdoptionOptions(())
+    await adopt_cluster.require_all_that_work(identity, hosts, None, asked)
     with pytest.raises(Refused, match="has more members"):
-        await adopt.require_all_that_work(identity, hosts, None, asked)
+        await adopt_cluster.require_all_that_work(identity, hosts, None, asked)
 
 
 @pytest.mark.parametrize(("index", "names"), [(900, ["n1", "n2", "n3"]), (3, ["n1"])])

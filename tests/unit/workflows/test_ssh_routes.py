@@ -22,10 +22,10 @@ from etcdpilot.model.spec.containers import Engine
 from etcdpilot.model.spec.managers import PLAIN
 from etcdpilot.model.state.installed import InstalledMember, LogSource
 from etcdpilot.observing.installed import routes
-from etcdpilot.observing.installed.containers import port_bindings
+from etcdpilot.observing.installed.container_members import port_bindings
 from etcdpilot.observing.installed.routes import HostAddresses
 from etcdpilot.pki.authority import issue, make_authority
-from etcdpilot.workflows.clients.etcdctl import tunnelled_url
+from etcdpilot.workflows.clients.etcdctl_run import tunnelled_url
 from etcdpilot.workflows.context.host_credentials import common_credentials, with_exceptions
 from etcdpilot.workflows.context.over_ssh import HostFindings, require_routes
 from etcdpilot.workflows.context.own_listeners import own_listener

@@ -47,19 +47,19 @@ from etcdpilot.model.state.membership import MemberState
 from etcdpilot.model.steps.member_steps import AddLearner
 from etcdpilot.model.steps.steps import Step
 from etcdpilot.planning.commands.apply import plan as apply_plan
-from etcdpilot.planning.commands.up import is_housekeeping
+from etcdpilot.planning.commands.up_plan import is_housekeeping
 from etcdpilot.planning.repair.policy import automatic_change
 from etcdpilot.planning.repair.table import moves
 from etcdpilot.state.directory import StateFolder
 from etcdpilot.state.records import MACHINES, Identity
-from etcdpilot.state.upkeep import HISTORY
+from etcdpilot.state.upkeep_notes import HISTORY
 from etcdpilot.workflows.change import operations, planning_input
 from etcdpilot.workflows.change.interface import Change, CurrentFile, Goal
 from etcdpilot.workflows.change.plan_loop import require_no_refusals
 from etcdpilot.workflows.context import machines
 from etcdpilot.workflows.context.cluster import Cluster
-from etcdpilot.workflows.upkeep import repairs
-from etcdpilot.workflows.upkeep.repairs import repair_problems
+from etcdpilot.workflows.upkeep import repair_task
+from etcdpilot.workflows.upkeep.repair_task import repair_problems
 from etcdpilot.workflows.upkeep.unattended import (
     MaintainedCluster,
     SpareUnusable,
@@ -364,7 +364,7 @@ def world(tmp_path: Path, monkeypatch: pytest.MonkeyPatch, request: pytest.Fixtu
     async def next_repair(_: object) -> Any:
         return made[0].next_repair()
 
-    monkeypatch.setattr(repairs, "next_repair", next_repair)
+    monkeypatch.setattr(repair_task, "next_repair", next_repair)
     monkeypatch.setattr(planning_input, "look", look)
     monkeypatch.setattr(operations, "plan", plan)
     monkeypatch.setattr("os.fsync", lambda _: None)

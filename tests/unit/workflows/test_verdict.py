@@ -10,7 +10,7 @@ from etcdpilot.model.errors import ClusterFailed, LeftUnhealthy
 from etcdpilot.model.plans.events import Done
 from etcdpilot.model.state.membership import MemberState
 from etcdpilot.model.steps.member_steps import AddLearner
-from etcdpilot.planning.commands.verdict import verdict
+from etcdpilot.planning.commands.final_verdict import verdict
 from etcdpilot.workflows.change import final_checks, operations
 from etcdpilot.workflows.change.execute import execute
 from etcdpilot.workflows.change.interface import Change, Goal

@@ -25,12 +25,12 @@ from etcdpilot.rendering.schedule import MESSENGER_SOCKET, Job, cron_line
 from etcdpilot.state import schedules
 from etcdpilot.state.directory import StateFolder
 from etcdpilot.state.records import TIMER_RUNS
-from etcdpilot.state.upkeep import only_run
+from etcdpilot.state.upkeep_notes import only_run
 from etcdpilot.workflows.context.cluster_file import read_file
-from etcdpilot.workflows.doctor.timers import timer_findings
-from etcdpilot.workflows.members.destroy import timers_of
+from etcdpilot.workflows.doctor.timer_probes import timer_findings
+from etcdpilot.workflows.members.cluster_removal import timers_of
 from etcdpilot.workflows.timers import jobs, systemd_timer, timer_changes
-from etcdpilot.workflows.upkeep import heartbeat, maintenance, watchdog
+from etcdpilot.workflows.upkeep import dead_mans_switch, maintenance_run, watchdog
 from tests.released.copies import PLACE
 from tests.released.inspection import INSTALLED
 from tests.released.program import HERE, LATEST, releases_with
@@ -115,7 +115,7 @@ def let_end(monkeypatch, result: TaskResult) -> None:
     async def work(_):
         return result
 
-    monkeypatch.setitem(maintenance.WORK, result.task, work)
+    monkeypatch.setitem(maintenance_run.WORK, result.task, work)
 
 
 def let_fail(monkeypatch) -> None:
@@ -289,7 +289,7 @@ def test_the_first_run_of_cron_does_not_report_that_cron_has_not_run(prod, monke
         assert overdue.severity.is_bad is (missing[-1] == 0)
         return TaskResult(Task.DOCTOR, Outcome.DONE, "done")
 
-    monkeypatch.setitem(maintenance.WORK, Task.DOCTOR, diagnose)
+    monkeypatch.setitem(maintenance_run.WORK, Task.DOCTOR, diagnose)
     prod.must("upkeep run")
     prod.must("upkeep run --scheduled")
     assert missing == [1, 0]
@@ -415,7 +415,7 @@ def switch(prod, monkeypatch):
         def log_message(self, *_):
             """Tests print nothing."""
 
-    monkeypatch.setattr(heartbeat, "PAUSES", (0, 0))
+    monkeypatch.setattr(dead_mans_switch, "PAUSES", (0, 0))
     monkeypatch.setenv("no_proxy", "127.0.0.1")
     with HTTPServer(("127.0.0.1", 0), Switch) as server:
         server.beats, server.status = [], 200
@@ -487,7 +487,7 @@ def test_a_public_or_wrong_heartbeat_file_is_refused(tmp_path, text, mode):
     (tmp_path / "beat").write_text(text)
     (tmp_path / "beat").chmod(mode)
     with pytest.raises(SpecError) as caught:
-        heartbeat.read_url(str(tmp_path / "beat"))
+        dead_mans_switch.read_url(str(tmp_path / "beat"))
     assert "s3cret" not in str(caught.value)
 
 

@@ -15,7 +15,7 @@ from types import SimpleNamespace
 import pytest
 
 from etcdpilot.backups import store_urls
-from etcdpilot.backups.directory import DirectoryStore
+from etcdpilot.backups.directory_store import DirectoryStore
 from etcdpilot.backups.interface import StoreFailed
 from etcdpilot.features.operator import round as rounds
 from etcdpilot.features.operator import status_writer

@@ -8,7 +8,7 @@ import tempfile
 from copy import replace
 from functools import lru_cache
 
-from etcdpilot.libs.messages import MESSAGES
+from etcdpilot.libs.etcd_messages import MESSAGES
 from etcdpilot.libs.snapshot import bbolt
 from etcdpilot.libs.snapshot.hashes import hash_of_keys
 from etcdpilot.libs.snapshot.tables import read_tables

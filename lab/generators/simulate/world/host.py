@@ -16,14 +16,14 @@ from etcdpilot.hosts.data_directory.data_start import DATA_START
 from etcdpilot.hosts.data_directory.own_data import OWN_PLACES
 from etcdpilot.hosts.foreign.remote_machine import SEND
 from etcdpilot.hosts.interface import HostFacts
-from etcdpilot.hosts.lock import STALE_SECONDS, lock_state
-from etcdpilot.hosts.scripts import snapshots
+from etcdpilot.hosts.lock_on_host import STALE_SECONDS, lock_state
+from etcdpilot.hosts.scripts import timer_snapshots
 from etcdpilot.hosts.scripts.failed_start_scripts import EXAMINE, GLANCE, READ_BLOCKS, READ_LOG
 from etcdpilot.hosts.scripts.script_output import END
-from etcdpilot.hosts.scripts.write import KEEP_ORIGINALS, REPLACED_UNIT_FILES
+from etcdpilot.hosts.scripts.write_files import KEEP_ORIGINALS, REPLACED_UNIT_FILES
 from etcdpilot.hosts.setup.measurements import CONDITIONS, FIREWALL, LISTEN
 from etcdpilot.hosts.setup.service_trial import TRY_SERVICE
-from etcdpilot.hosts.setup.stand_in import IN_PLACE_OF_UNIT
+from etcdpilot.hosts.setup.stand_in_run import IN_PLACE_OF_UNIT
 from etcdpilot.libs.identifiers import cluster_id
 from etcdpilot.model.errors import HostFailed
 from etcdpilot.model.etcd.answers import MemberEntry
@@ -129,9 +129,9 @@ class MemoryHost:
         if script == data_files.SNAPSHOTS:
             files = (x for x in self.machine.files.items() if x[0].startswith(f"{arguments[0]}/"))
             return "".join(f"size\0{len(x.content)}\0path\0{at}\0" for at, x in files).encode()
-        if script == snapshots.SURVEY:
+        if script == timer_snapshots.SURVEY:
             return survey_of(self.machine, *arguments)
-        if script == snapshots.DIGESTS:
+        if script == timer_snapshots.DIGESTS:
             there = (path for path in arguments if path in self.machine.files)
             return disk.said(*((path, digest_of(self.machine.read(path))) for path in there))
         if script in disk.WRITING:
@@ -564,7 +564,7 @@ def data_at(machine, path):
 
 
 def description(machine, name):
-    """Of an etcd that etcdpilot has not installed, as `hosts/scripts/inventory.py` prints it."""
+    """Of an etcd that etcdpilot has not installed, as `hosts/scripts/etcd_search.py` prints it."""
     service, unit = machine.services[name], machine.unit(name)
     flags = dict(argument.partition("=")[::2] for argument in unit.arguments)
     facts = {

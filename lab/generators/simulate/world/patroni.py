@@ -10,7 +10,7 @@ from urllib.parse import urlsplit
 
 import yaml
 
-from etcdpilot.hosts.connection.login import SshLogin
+from etcdpilot.hosts.connection.ssh_login import SshLogin
 from etcdpilot.model.reports.handshakes import HandshakeOutcome
 from etcdpilot.rendering import patroni_commands as commands
 from etcdpilot.rendering.consumer_commands import stopped_command

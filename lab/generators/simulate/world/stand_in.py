@@ -1,9 +1,9 @@
-"""What the script in `hosts/setup/stand_in.py` does."""
+"""What the script in `hosts/setup/stand_in_run.py` does."""
 
 from contextlib import asynccontextmanager
 
-from etcdpilot.hosts.setup.stand_in import SUPERVISE
-from etcdpilot.rendering.stand_in import CA, CERTIFICATE, KEY, PLACE
+from etcdpilot.hosts.setup.stand_in_run import SUPERVISE
+from etcdpilot.rendering.stand_in_options import CA, CERTIFICATE, KEY, PLACE
 from lab.generators.simulate.world.machine import File, Unit
 
 

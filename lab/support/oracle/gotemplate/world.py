@@ -8,9 +8,9 @@ from dataclasses import dataclass
 from datetime import UTC, datetime, timedelta, timezone
 from typing import Any
 
-from etcdpilot.features.confd.templates.functions import confd_functions
+from etcdpilot.features.confd.templates.confd_functions import confd_functions
 from etcdpilot.features.confd.templates.gotime import format_time
-from etcdpilot.features.confd.templates.tree import KeyTree, glob
+from etcdpilot.features.confd.templates.template_keys import KeyTree, glob
 from etcdpilot.features.confd.templates.world import TemplateEnvironment
 from etcdpilot.libs.gotemplate import FunctionError, function, values
 from etcdpilot.libs.gotemplate.fmt import sprint

@@ -14,7 +14,7 @@ from pathlib import Path
 from lab.support.paths import ROOT
 
 HERE = Path(__file__).parent
-TABLES = ROOT / "src/etcdpilot/libs/kubernetes/tables.py"
+TABLES = ROOT / "src/etcdpilot/libs/kubernetes/field_tables.py"
 OBJECTS = ROOT / "tests/data/kubernetes/objects.jsonl"
 ROUNDS = 6
 

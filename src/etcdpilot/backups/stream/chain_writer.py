@@ -12,7 +12,7 @@ from etcdpilot.backups.interface import AlreadyThere, StoredFile, StoreFailed, S
 from etcdpilot.backups.stream.chains import BrokenChain, Chains
 from etcdpilot.backups.stream.segments import Segment, SegmentHead, packed
 from etcdpilot.model.errors import EtcdpilotError
-from etcdpilot.model.reports.stream import StreamGap
+from etcdpilot.model.reports.recording_notes import StreamGap
 from etcdpilot.state.store_patience import store_patience
 
 FIRST_PAUSE, LONGEST_PAUSE = 0.05, 2.0

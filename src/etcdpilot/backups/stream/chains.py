@@ -43,7 +43,7 @@ from etcdpilot.backups.stream.segments import (
 from etcdpilot.hosts.concurrency import cancel_all
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import NamedRefusal
-from etcdpilot.model.reports.stream import Recording
+from etcdpilot.model.reports.recording_notes import Recording
 from etcdpilot.model.units import time_text
 
 READ_AHEAD, BYTES_AHEAD = 16, 4 << 20

@@ -25,7 +25,7 @@ from etcdpilot.hosts.concurrency import cancel_all
 from etcdpilot.libs.snapshot.continuation import ENDED, NOT_KNOWN
 from etcdpilot.libs.snapshot.events import record_name
 from etcdpilot.model.errors import ClusterFailed
-from etcdpilot.observing.members.users import is_enabled
+from etcdpilot.observing.members.etcd_users import is_enabled
 
 if TYPE_CHECKING:
     from etcdpilot.etcd.client import CoreClient

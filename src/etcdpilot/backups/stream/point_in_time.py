@@ -18,7 +18,7 @@ from msgspec import Struct
 from etcdpilot.backups.interface import StorePair
 from etcdpilot.backups.plain_snapshot import BackupInput, private_file, reading
 from etcdpilot.backups.stream.chains import BrokenChain, Chain, Chains
-from etcdpilot.backups.stream.moments import Located
+from etcdpilot.backups.stream.recorded_moments import Located
 from etcdpilot.backups.stream.segments import COUNT, ChainBase, Segment, records_in, split_body
 from etcdpilot.backups.verification import judge, snapshot_named
 from etcdpilot.files.scratch import unnamed_file

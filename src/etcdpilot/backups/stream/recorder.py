@@ -19,7 +19,7 @@ from etcdpilot.backups.interface import StorePair
 from etcdpilot.backups.keyring import authenticity_of
 from etcdpilot.backups.lineage import Lineage
 from etcdpilot.backups.member_comparison import hash_of_member
-from etcdpilot.backups.source import ANSWER_SECONDS, choose_source
+from etcdpilot.backups.source_member import ANSWER_SECONDS, choose_source
 from etcdpilot.backups.stream.chain_writer import (
     ChainWriter,
     OtherRecorder,
@@ -35,7 +35,7 @@ from etcdpilot.backups.stream.change_feed import (
     present,
     users_digest,
 )
-from etcdpilot.backups.stream.moments import gaps_with, periods_in
+from etcdpilot.backups.stream.recorded_moments import gaps_with, periods_in
 from etcdpilot.backups.stream.segments import (
     ChainBase,
     SegmentHead,

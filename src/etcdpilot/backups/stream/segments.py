@@ -32,7 +32,7 @@ from etcdpilot.model.json_values import AwareTime, from_json, to_json
 from etcdpilot.model.state.generations import Outdatedness
 
 if TYPE_CHECKING:
-    from etcdpilot.libs.envelope.keys import AgeIdentity
+    from etcdpilot.libs.envelope.age_keys import AgeIdentity
 
 PURPOSE = "etcdpilot stream segment 1"
 LARGEST_BODY = 2 << 30  # a revision is never split, and can delete every key
@@ -74,14 +74,14 @@ class SegmentKeys:
         return recipients_digest(self.sealing.recipients)
 
     def seal(self, content: bytes) -> bytes:
-        from etcdpilot.libs.envelope.streams import sealed
+        from etcdpilot.libs.envelope.sealed_streams import sealed
 
         recipients = self.sealing.recipients
         return sealed(content, recipients) if recipients else zstd.compress(content)
 
     def unseal(self, content: bytes, name: str) -> bytes:
         """Refused without the right key."""
-        from etcdpilot.libs.envelope.streams import NotOpened, WrongKey, unsealed
+        from etcdpilot.libs.envelope.sealed_streams import NotOpened, WrongKey, unsealed
 
         if is_age(content) and not self._identities:
             raise no_key(name, None, has_keys=False)

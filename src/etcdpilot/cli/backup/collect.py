@@ -9,8 +9,8 @@ import click
 from etcdpilot.console import documents
 from etcdpilot.console.advice import say, warn
 from etcdpilot.console.groups import flag
-from etcdpilot.console.recovery.backup_stores import BackupLocation, find_where, with_store
-from etcdpilot.console.results import backups as views
+from etcdpilot.console.recovery.store_selection import BackupLocation, find_where, with_store
+from etcdpilot.console.results import backup_output
 from etcdpilot.console.selecting.invocation import DRY_RUN, FILE, OUTPUT, Invocation, shared
 from etcdpilot.console.text import clean, mark
 from etcdpilot.model.advice import Command, Remedy
@@ -35,7 +35,9 @@ def collect(call: Invocation, url: str | None, pruning: bool) -> None:
     if call.wants_json:
         wrong = [{"member": each.member, "name": each.name, "why": each.why} for each in failed]
         click.echo(
-            documents.dump({"kept": [views.saved_document(each) for each in kept], "failed": wrong})
+            documents.dump(
+                {"kept": [backup_output.saved_document(each) for each in kept], "failed": wrong}
+            )
         )
     elif not kept and not failed:
         say(
@@ -49,7 +51,7 @@ def collect(call: Invocation, url: str | None, pruning: bool) -> None:
 
 
 async def collect_all(where: BackupLocation, *, quiet: bool) -> tuple[list[Any], list[Any]]:
-    from etcdpilot.backups.save import Saved
+    from etcdpilot.backups.saving import Saved
     from etcdpilot.workflows.backup import backup_schedule
 
     kept: list[Any] = []
@@ -58,7 +60,7 @@ async def collect_all(where: BackupLocation, *, quiet: bool) -> tuple[list[Any],
         async for each in backup_schedule.collect(context, where.store):
             if isinstance(each, Saved):
                 kept.append(each)
-                text = views.saved_text(each)
+                text = backup_output.saved_text(each)
             else:
                 failed.append(each)
                 place = f"{each.member} {each.name}".rstrip()

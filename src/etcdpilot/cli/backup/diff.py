@@ -9,12 +9,17 @@ import click
 
 from etcdpilot.backups.plain_snapshot import BackupInput, private_folder
 from etcdpilot.console.groups import flag
-from etcdpilot.console.recovery.backup_stores import Finder, opened_snapshot, with_keys, with_store
-from etcdpilot.console.results import backups as views
-from etcdpilot.console.selecting.completion import complete_backups
+from etcdpilot.console.recovery.store_selection import (
+    Finder,
+    opened_snapshot,
+    with_keys,
+    with_store,
+)
+from etcdpilot.console.results import backup_output
 from etcdpilot.console.selecting.endpoints import opened
 from etcdpilot.console.selecting.invocation import ENDPOINTS, FILE, OUTPUT, Invocation, shared
-from etcdpilot.console.selecting.options import KEY_PREFIX, TOOLS_FOR_COPIES
+from etcdpilot.console.selecting.shared_options import KEY_PREFIX, TOOLS_FOR_COPIES
+from etcdpilot.console.selecting.tab_completion import complete_backups
 from etcdpilot.model.errors import ClusterFailed
 from etcdpilot.model.knowledge import Unknown
 
@@ -59,7 +64,7 @@ async def show_diff(
     second = present_snapshot(call) if after is None else finder.snapshot(after)
     async with finder.snapshot(before) as one, second as other:
         with opened_snapshot(one) as older, opened_snapshot(other) as newer:
-            found = views.Difference(older, newer, prefix)
+            found = backup_output.Difference(older, newer, prefix)
             for line in found.json() if call.wants_json else found.lines():
                 click.echo(line)
             return found.any
@@ -68,8 +73,8 @@ async def show_diff(
 @asynccontextmanager
 async def present_snapshot(call: Invocation) -> AsyncIterator[BackupInput]:
     """Yield a temporary one, which is no backup."""
-    from etcdpilot.backups.save import save_to_file
-    from etcdpilot.backups.source import choose_source
+    from etcdpilot.backups.saving import save_to_file
+    from etcdpilot.backups.source_member import choose_source
 
     with private_folder(CLUSTER) as folder:
         path = folder / "present.db"
@@ -82,8 +87,8 @@ async def present_snapshot(call: Invocation) -> AsyncIterator[BackupInput]:
 async def show_summary(
     call: Invocation, finder: Finder, before: str, after: str | None, prefix: bytes
 ) -> bool:
-    from etcdpilot.backups.source import choose_source
-    from etcdpilot.console.losses import summary_text
+    from etcdpilot.backups.source_member import choose_source
+    from etcdpilot.console.loss_output import summary_text
     from etcdpilot.observing.keys.key_counts import Side, count_differences
 
     async with AsyncExitStack() as stack:

@@ -14,17 +14,17 @@ import click
 
 from etcdpilot.console.advice import warn
 from etcdpilot.console.documents import fields_of
-from etcdpilot.console.recovery.backup_stores import Finder, is_path, with_keys, with_store
-from etcdpilot.console.recovery.moments import (
+from etcdpilot.console.recovery.moment_options import (
     IGNORE_HASH,
     at_option,
     one_moment,
     revision_option,
     snapshot_or_moment,
 )
+from etcdpilot.console.recovery.store_selection import Finder, is_path, with_keys, with_store
 from etcdpilot.console.selecting.cluster_selection import select_cluster
 from etcdpilot.console.selecting.invocation import DRY_RUN, FILE, OUTPUT, Invocation, shared
-from etcdpilot.console.selecting.options import etcd_dir_option
+from etcdpilot.console.selecting.shared_options import etcd_dir_option
 from etcdpilot.console.text import clean, mark, marked, wrapped
 from etcdpilot.libs.snapshot.values import Manifest
 from etcdpilot.model.errors import SpecError

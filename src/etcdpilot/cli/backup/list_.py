@@ -11,7 +11,7 @@ import click
 
 from etcdpilot.console import documents
 from etcdpilot.console.advice import say
-from etcdpilot.console.recovery.backup_stores import (
+from etcdpilot.console.recovery.store_selection import (
     BackupLocation,
     Finder,
     names_in,
@@ -21,10 +21,10 @@ from etcdpilot.console.recovery.backup_stores import (
     with_store,
     without_signature,
 )
-from etcdpilot.console.results import backups as views
+from etcdpilot.console.results import backup_output
 from etcdpilot.console.selecting.cluster_selection import NoClusterFile
 from etcdpilot.console.selecting.invocation import ENDPOINTS, FILE, OUTPUT, Invocation, shared
-from etcdpilot.console.selecting.options import TOOLS_IMAGE
+from etcdpilot.console.selecting.shared_options import TOOLS_IMAGE
 
 if TYPE_CHECKING:
     from etcdpilot.model.reports.member_snapshots import MemberSnapshots
@@ -78,23 +78,27 @@ def list_(
     if where is not None:
         document = list_store(call, where, url)
     if only_kept is not False and (is_about_members or not url):
-        from etcdpilot.console.recovery import kept_copies, member_snapshots
+        from etcdpilot.console.recovery import kept_copy_output, member_snapshot_output
         from etcdpilot.model.reports.member_snapshots import MemberSnapshots
 
-        kept = kept_copies.without_hosts(where.chosen) if where and not is_about_members else None
+        kept = (
+            kept_copy_output.without_hosts(where.chosen) if where and not is_about_members else None
+        )
         snapshots = MemberSnapshots()
         if kept is None:
             if not data_dir:
                 call.choose_cluster()  # so that an error of the selection is reported once
-            listing = kept_copies.selected_copies(call, data_dir, wal_dir, tools_image)
+            listing = kept_copy_output.selected_copies(call, data_dir, wal_dir, tools_image)
             if only_kept or data_dir:
                 kept = asyncio.run(listing)
             else:
                 kept, snapshots = asyncio.run(with_snapshots(listing, call))
-        document |= member_snapshots.snapshots_document(snapshots) | kept_copies.kept_document(kept)
-        texts = [member_snapshots.snapshots_text(snapshots)]
+        document |= member_snapshot_output.snapshots_document(
+            snapshots
+        ) | kept_copy_output.kept_document(kept)
+        texts = [member_snapshot_output.snapshots_text(snapshots)]
         if kept.copies or kept.unexamined or where is None:
-            texts.append(kept_copies.kept_text(kept))
+            texts.append(kept_copy_output.kept_text(kept))
         if any(texts) and not call.wants_json:
             say(("\n" if where else "") + "\n\n".join(filter(None, texts)))
     if call.wants_json:
@@ -105,7 +109,7 @@ async def with_snapshots(
     listing_kept: Awaitable[Inventory], call: Invocation
 ) -> tuple[Inventory, MemberSnapshots]:
     """Search for both at the same time, so that a host which is off is awaited only once."""
-    from etcdpilot.console.recovery.member_snapshots import selected_snapshots
+    from etcdpilot.console.recovery.member_snapshot_output import selected_snapshots
 
     return await asyncio.gather(listing_kept, selected_snapshots(call))
 
@@ -115,7 +119,7 @@ def list_store(call: Invocation, where: BackupLocation, url: str | None) -> dict
     from etcdpilot.backups.interface import StorePair
     from etcdpilot.backups.store_urls import open_store
     from etcdpilot.backups.verification import backups
-    from etcdpilot.console.recovery.moments import periods_document, periods_text
+    from etcdpilot.console.recovery.moment_options import periods_document, periods_text
     from etcdpilot.workflows.context.recorded_changes import chains_in
 
     reader = chains_in(where.store, where.cluster, where.chosen.state)
@@ -125,9 +129,11 @@ def list_store(call: Invocation, where: BackupLocation, url: str | None) -> dict
     others = asyncio.run(backups(open_store(str(folder)), where.cluster)).backups if folder else ()
     warnings = StorePair.of(where.store).warnings
     if call.wants_json:
-        document = views.backups_document(stored) | views.others_document(others, folder)
+        document = backup_output.backups_document(stored) | backup_output.others_document(
+            others, folder
+        )
         return document | periods_document(chains) | {"warnings": warnings}
-    say(views.backups_text(stored, where.store.url))
+    say(backup_output.backups_text(stored, where.store.url))
     if not stored.manifests and (names := names_in(where.store)):
         say(f"It has backups of {', '.join(names)}. The cluster file is for {where.cluster}.")
     if chains:
@@ -135,5 +141,5 @@ def list_store(call: Invocation, where: BackupLocation, url: str | None) -> dict
     for warning in warnings:
         say(f"! {warning}")
     if folder and others:
-        say(views.others_text(others, folder))
+        say(backup_output.others_text(others, folder))
     return {}

@@ -12,14 +12,14 @@ import click
 from etcdpilot.console.advice import say
 from etcdpilot.console.changing.dialog import confirm
 from etcdpilot.console.groups import flag
-from etcdpilot.console.recovery.backup_stores import (
+from etcdpilot.console.recovery.store_selection import (
     BackupLocation,
     find_where,
     with_lineage,
     with_store,
     without_signature,
 )
-from etcdpilot.console.results import backups as views
+from etcdpilot.console.results import backup_output
 from etcdpilot.console.selecting.invocation import (
     DRY_RUN,
     ENDPOINTS,
@@ -28,7 +28,7 @@ from etcdpilot.console.selecting.invocation import (
     Invocation,
     shared,
 )
-from etcdpilot.console.selecting.options import KEEP, KEEP_RULES, TOOLS_IMAGE
+from etcdpilot.console.selecting.shared_options import KEEP, KEEP_RULES, TOOLS_IMAGE
 from etcdpilot.libs.snapshot.values import RetentionPolicy
 from etcdpilot.model.errors import HostFailed
 from etcdpilot.workflows.context.dry_run import end_if_dry
@@ -95,7 +95,7 @@ def prune(
     where = find_where(call.file, call.state, url) if prunes_store else None
     done, exit_code, about_copies = call.yes and not call.dry_run, 0, {}
     if kept_copies:
-        from etcdpilot.console.recovery.pruned_copies import PruneRequest, pruning_document
+        from etcdpilot.console.recovery.kept_copy_pruning import PruneRequest, pruning_document
 
         call = replace(call, external=call.external.with_password())
         request = PruneRequest(call, names, accept_data_loss, data_dir, wal_dir, tools_image)
@@ -103,9 +103,9 @@ def prune(
         exit_code, about_copies = request.exit_code(pruning), pruning_document(pruning)
     pruned = prune_backups(call, where, policy, old_cluster_ended) if where else Pruned((), ())
     if call.wants_json:
-        click.echo(dump(views.pruned_document(pruned, done=done) | about_copies))
+        click.echo(dump(backup_output.pruned_document(pruned, done=done) | about_copies))
     elif where:
-        say(views.pruned_text(pruned, done=done))
+        say(backup_output.pruned_text(pruned, done=done))
     sys.exit(HostFailed.exit_code if pruned.has_failed else exit_code)
 
 

@@ -10,8 +10,8 @@ import click
 
 from etcdpilot.console.advice import warn
 from etcdpilot.console.groups import flag
-from etcdpilot.console.recovery.backup_stores import find_where, with_store
-from etcdpilot.console.results import backups as views
+from etcdpilot.console.recovery.store_selection import find_where, with_store
+from etcdpilot.console.results import backup_output
 from etcdpilot.console.selecting.endpoints import opened
 from etcdpilot.console.selecting.invocation import (
     DRY_RUN,
@@ -28,7 +28,7 @@ from etcdpilot.workflows.context.dry_run import end_if_dry
 
 if TYPE_CHECKING:
     from etcdpilot.backups.interface import SnapshotStore
-    from etcdpilot.backups.save import Saved
+    from etcdpilot.backups.saving import Saved
 
 
 @click.command()
@@ -79,7 +79,7 @@ def save(
         saved = asyncio.run(with_room(take, where.store, where.chosen.wanted, where.chosen.state))
     else:
         saved = asyncio.run(take())
-    call.print_report(views.saved_document(saved), views.saved_text(saved))
+    call.print_report(backup_output.saved_document(saved), backup_output.saved_text(saved))
     warn(*saved.warnings)
     if where:
         wanted = where.chosen.wanted
@@ -87,7 +87,7 @@ def save(
         if call.wants_json:
             warn(*pruned.warnings)
         elif wanted.backup and wanted.backup.keep:
-            lines = views.gone_lines(pruned, "deleted")
+            lines = backup_output.gone_lines(pruned, "deleted")
             click.echo("\n".join(lines) or "  no old backups to delete")
 
 

@@ -7,11 +7,16 @@ from typing import Any
 import click
 
 from etcdpilot.console.groups import flag
-from etcdpilot.console.recovery.backup_stores import Finder, opened_snapshot, with_keys, with_store
-from etcdpilot.console.results import backups as views
-from etcdpilot.console.selecting.completion import complete_backups
+from etcdpilot.console.recovery.store_selection import (
+    Finder,
+    opened_snapshot,
+    with_keys,
+    with_store,
+)
+from etcdpilot.console.results import backup_output
 from etcdpilot.console.selecting.invocation import FILE, OUTPUT, Invocation, shared
-from etcdpilot.console.selecting.options import KEY_PREFIX
+from etcdpilot.console.selecting.shared_options import KEY_PREFIX
+from etcdpilot.console.selecting.tab_completion import complete_backups
 
 
 @click.command()
@@ -32,7 +37,7 @@ from etcdpilot.console.selecting.options import KEY_PREFIX
 @click.option("--limit", type=click.IntRange(1), help="Show at most this many keys.")
 def show(call: Invocation, url: str | None, name: str, prefix: str, **options: Any) -> None:
     """Show the contents of a snapshot: members, alarms, leases, users, keys and their sizes."""
-    view = views.Wanted(prefix.encode(), **options)
+    view = backup_output.Wanted(prefix.encode(), **options)
     if view.values or view.at is not None or (prefix and not view.sizes):
         view = replace(view, keys=True)
     asyncio.run(
@@ -40,9 +45,11 @@ def show(call: Invocation, url: str | None, name: str, prefix: str, **options: A
     )
 
 
-async def show_snapshot(finder: Finder, name: str, wanted: views.Wanted, *, as_json: bool) -> None:
+async def show_snapshot(
+    finder: Finder, name: str, wanted: backup_output.Wanted, *, as_json: bool
+) -> None:
     async with finder.snapshot(name) as snapshot:
         with opened_snapshot(snapshot) as database:
-            view = views.snapshot_json if as_json else views.snapshot_lines
+            view = backup_output.snapshot_json if as_json else backup_output.snapshot_lines
             for line in view(database, wanted, snapshot.manifest):
                 click.echo(line)

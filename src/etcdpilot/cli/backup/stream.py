@@ -11,7 +11,7 @@ from pathlib import Path
 
 import click
 
-from etcdpilot.console.recovery.backup_stores import with_store
+from etcdpilot.console.recovery.store_selection import with_store
 from etcdpilot.console.selecting.endpoints import opened
 from etcdpilot.console.selecting.invocation import DRY_RUN, FILE, OUTPUT, Invocation, shared
 from etcdpilot.console.text import clean

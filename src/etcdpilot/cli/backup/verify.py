@@ -13,17 +13,17 @@ import click
 from etcdpilot.console import documents
 from etcdpilot.console.advice import shown
 from etcdpilot.console.groups import flag
-from etcdpilot.console.recovery.backup_stores import (
+from etcdpilot.console.recovery.store_selection import (
     Finder,
     is_path,
     key_options,
     with_keys,
     with_store,
 )
-from etcdpilot.console.results import backups as views
-from etcdpilot.console.selecting.completion import complete_backups
+from etcdpilot.console.results import backup_output
 from etcdpilot.console.selecting.endpoints import ClusterOptions, choose_cluster, opened
 from etcdpilot.console.selecting.invocation import DRY_RUN, FILE, OUTPUT, Invocation, shared
+from etcdpilot.console.selecting.tab_completion import complete_backups
 from etcdpilot.libs.snapshot.values import Expected, Verdict
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import SpecError
@@ -74,9 +74,9 @@ def verify(
     ]
     if call.wants_json:
         listed = copies if all_copies else worst_copies(copies)
-        click.echo(documents.dump([views.checked_document(each) for each in listed]))
+        click.echo(documents.dump([backup_output.checked_document(each) for each in listed]))
     elif copies:
-        click.echo(views.checked_text(copies))
+        click.echo(backup_output.checked_text(copies))
     if not copies:
         empty = f"No backups in {finder.where.store.url}. To take one: " + Command("backup save")
         click.echo(shown(empty), err=call.wants_json)
@@ -102,7 +102,7 @@ def worst_copies(copies: list[CheckedCopy]) -> list[CheckedCopy]:
 async def check(finder: Finder, name: str, examine: Examiner, repair: bool) -> list[CheckedCopy]:
     from etcdpilot.backups.plain_snapshot import NoSnapshot
     from etcdpilot.backups.store_check import CheckedCopy
-    from etcdpilot.backups.v2_keys import with_v2_keys
+    from etcdpilot.backups.v2_backups import with_v2_keys
 
     if name and is_path(name):
         try:

@@ -52,7 +52,7 @@ def hosts(call: Invocation, load: str) -> None:
 
 
 def as_text(report: HostReport) -> str:
-    from etcdpilot.console.findings.diagnosis import finding_text
+    from etcdpilot.console.findings.diagnosis_output import finding_text
     from etcdpilot.model.advice import Remedy
     from etcdpilot.model.reports.finding_groups import folded, merged
 

@@ -23,7 +23,7 @@ from etcdpilot.model.units import milliseconds, size
 from etcdpilot.workflows.context.dry_run import end_if_dry
 
 if TYPE_CHECKING:
-    from etcdpilot.model.reports.performance import Performance, Times
+    from etcdpilot.model.reports.performance_limits import Performance, Times
 
 
 @click.command()
@@ -51,8 +51,8 @@ def perf(call: Invocation, load: str, seconds: int, busy: bool) -> None:
     slow for the load.
     """
     from etcdpilot.model.reports.hardware import Load
-    from etcdpilot.model.reports.performance import RATES
-    from etcdpilot.workflows.doctor.performance import measure_performance
+    from etcdpilot.model.reports.performance_limits import RATES
+    from etcdpilot.workflows.doctor.performance_check import measure_performance
 
     chosen = call.choose_cluster()
     end_if_dry(f"Would write {RATES[Load(load)]} temporary keys per second for {seconds} s.")

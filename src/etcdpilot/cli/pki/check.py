@@ -17,7 +17,7 @@ from etcdpilot.model.spec.certificates import name_text
 
 if TYPE_CHECKING:
     from etcdpilot.model.reports.handshakes import Handshake
-    from etcdpilot.observing.certificates.certificate_files import CheckedFile
+    from etcdpilot.observing.certificates.local_certificate_files import CheckedFile
 
 
 @click.command()
@@ -72,7 +72,10 @@ def check(
 ) -> None:
     """Check certificates in FILES, and TLS servers. Exits with 1 if something is wrong or expires
     within 30 days."""
-    from etcdpilot.observing.certificates.certificate_files import ExpectedCertificate, check_files
+    from etcdpilot.observing.certificates.local_certificate_files import (
+        ExpectedCertificate,
+        check_files,
+    )
 
     expected = ExpectedCertificate(**options)
     checked = check_files(files, expected)

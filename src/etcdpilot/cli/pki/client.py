@@ -90,8 +90,8 @@ def client(
     """
     from etcdpilot.files.atomic_writes import find_owner
     from etcdpilot.pki.client_options import ClientOptions
-    from etcdpilot.workflows.doctor.timers import renewal_warning
-    from etcdpilot.workflows.pki import certificates
+    from etcdpilot.workflows.doctor.timer_probes import renewal_warning
+    from etcdpilot.workflows.pki import certificate_commands
 
     if not NAME.fullmatch(name):
         raise SpecError(
@@ -110,10 +110,10 @@ def client(
     )
     if in_place or copied:
         options = replace(options, in_place=in_place)
-    issued = certificates.issue_client(chosen, options)
+    issued = certificate_commands.issue_client(chosen, options)
     call.print_report(as_document(issued, options), as_text(issued, options, chosen.wanted))
     warn(*unknown_user_warnings(issued.common_name, chosen.wanted))
-    for other in certificates.other_places(chosen, issued):
+    for other in certificate_commands.other_places(chosen, issued):
         note = f"! {name} also has a certificate in {other.directory}. If the new one replaces it:"
         say(Remedy(note, other.retirement), err=True)
     if warning := renewal_warning(chosen.wanted, chosen.state):
@@ -122,7 +122,7 @@ def client(
 
 def unknown_user_warnings(common_name: str, wanted: ClusterSpec) -> list[str]:
     """Warn if etcd will take the common name for a user that the cluster file does not have."""
-    from etcdpilot.clusterfile.report import did_you_mean
+    from etcdpilot.clusterfile.file_problems import did_you_mean
     from etcdpilot.model.spec.users import ROOT
 
     auth = wanted.auth

@@ -13,7 +13,7 @@ from etcdpilot.console.selecting.invocation import CHANGES, FILE, OUTPUT, Invoca
 from etcdpilot.console.text import wrapped
 
 if TYPE_CHECKING:
-    from etcdpilot.workflows.pki.certificates import Renewed
+    from etcdpilot.workflows.pki.certificate_commands import Renewed
 
 
 @click.command()
@@ -27,14 +27,14 @@ def renew(call: Invocation) -> None:
     `pki client` wrote to this machine.
     """
     from etcdpilot.workflows.change.execute import execute
-    from etcdpilot.workflows.commands import changes
+    from etcdpilot.workflows.commands import command_changes
 
     def show(renewed: Renewed) -> None:
         if call.prints_text:
             say(renewed_text(renewed))
 
     terminal = Terminal(confirm_steps(yes=call.yes), call.format)
-    asyncio.run(execute(call.select_cluster(), changes.pki_renew(show=show), terminal))
+    asyncio.run(execute(call.select_cluster(), command_changes.pki_renew(show=show), terminal))
 
 
 def renewed_text(renewed: Renewed) -> str:

@@ -25,7 +25,7 @@ from etcdpilot.console.selecting.invocation import (
     Invocation,
     shared,
 )
-from etcdpilot.console.selecting.options import yes_i_mean
+from etcdpilot.console.selecting.shared_options import yes_i_mean
 from etcdpilot.model.advice import Advice, Command, Remedy
 from etcdpilot.model.steps.consumer_steps import UpdateConsumer
 from etcdpilot.model.steps.steps import StopMembers
@@ -52,21 +52,23 @@ def rescue(call: Invocation, new_ca: bool, meant: str | None) -> None:
 
     On the nodes of kubeadm, it lets kubeadm renew them, and waits for the API servers."""
     from etcdpilot.workflows.change.execute import execute
-    from etcdpilot.workflows.commands import changes
-    from etcdpilot.workflows.pki import certificates
+    from etcdpilot.workflows.commands import command_changes
+    from etcdpilot.workflows.pki import certificate_commands
 
     chosen = call.select_cluster()
 
     def ask(context: ClusterContext, plan: Plan) -> None:
         stops = any(isinstance(each.step, StopMembers) for each in plan.steps)
         only_consumers = all(isinstance(each.step, UpdateConsumer) for each in plan.steps)
-        if only_consumers or not (stops or certificates.is_lost(context)):
+        if only_consumers or not (stops or certificate_commands.is_lost(context)):
             confirm_steps(yes=call.yes or meant == context.wanted.name)(context, plan)
             return
-        ask_for_rescue(context, lost=certificates.is_lost(context), yes=call.yes, meant=meant)
+        ask_for_rescue(
+            context, lost=certificate_commands.is_lost(context), yes=call.yes, meant=meant
+        )
 
     terminal = Terminal(ask, call.format)
-    change = changes.pki_rescue(new_ca=new_ca)
+    change = command_changes.pki_rescue(new_ca=new_ca)
     asyncio.run(execute(chosen, change, terminal))
     if call.prints_text:
         say(rescued_text(chosen, new_ca=new_ca))

@@ -7,8 +7,8 @@ from typing import TYPE_CHECKING
 
 import click
 
-from etcdpilot.console.changing.changes import format_for
 from etcdpilot.console.changing.dialog import Terminal, confirm_steps
+from etcdpilot.console.changing.terminal_changes import format_for
 from etcdpilot.console.documents import fields_of
 from etcdpilot.console.selecting.invocation import CHANGES, FILE, OUTPUT, Invocation, shared
 from etcdpilot.console.text import marked
@@ -38,7 +38,7 @@ def revoke(call: Invocation, name: str, replaced: bool) -> None:
     be undone, but `pki client` can issue a new certificate for NAME.
     """
     from etcdpilot.workflows.change.execute import execute
-    from etcdpilot.workflows.commands import changes
+    from etcdpilot.workflows.commands import command_changes
 
     terminal = Terminal(confirm_steps(yes=call.yes), format_for(call), skip_empty=True)
 
@@ -47,7 +47,7 @@ def revoke(call: Invocation, name: str, replaced: bool) -> None:
         if shortfall := revocation.shortfall:
             terminal.conclude(shortfall)
 
-    change = changes.pki_revoke(name, replaced=replaced, show=show)
+    change = command_changes.pki_revoke(name, replaced=replaced, show=show)
     asyncio.run(execute(call.select_cluster(), change, terminal))
 
 

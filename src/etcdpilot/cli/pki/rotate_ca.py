@@ -11,7 +11,7 @@ import click
 from etcdpilot.console.advice import say, shown
 from etcdpilot.console.changing.dialog import Terminal, confirm_steps
 from etcdpilot.console.groups import flag
-from etcdpilot.console.results.certificates import question_about_clients
+from etcdpilot.console.results.certificate_output import question_about_clients
 from etcdpilot.console.selecting.invocation import DIFF, EVENTS, FILE, OUTPUT, Invocation, shared
 from etcdpilot.console.text import wrapped
 from etcdpilot.model.advice import Advice, Command, Remedy
@@ -55,14 +55,14 @@ def rotate_ca(call: Invocation, until: str | None, **allowed: Any) -> None:
     be issued again.
     """
     from etcdpilot.workflows.change.execute import execute
-    from etcdpilot.workflows.commands import changes
+    from etcdpilot.workflows.commands import command_changes
     from etcdpilot.workflows.pki.ca_rotation import phase_of
 
     def show(progress: RotationProgress, asks: bool) -> None:
         say(rotated_text(progress, asks=asks))
 
     chosen = call.select_cluster()
-    change = changes.pki_rotate_ca(
+    change = command_changes.pki_rotate_ca(
         until=until, yes=call.yes, show=show if call.prints_text else None, **allowed
     )
     is_whole = phase_of(chosen.state) is None and until is None and not call.yes

@@ -5,7 +5,7 @@ import sys
 
 import click
 
-from etcdpilot.console.results.certificates import report_document, report_text
+from etcdpilot.console.results.certificate_output import report_document, report_text
 from etcdpilot.console.selecting.endpoints import opened
 from etcdpilot.console.selecting.invocation import ENDPOINTS, FILE, OUTPUT, Invocation, shared
 from etcdpilot.model.reports.certificate_rows import CertificateReport
@@ -29,11 +29,11 @@ def status(call: Invocation) -> None:
 async def make_report(chosen: Cluster) -> CertificateReport:
     from etcdpilot.etcd.errors import Unavailable
     from etcdpilot.workflows.context.expiry import report_without_members
-    from etcdpilot.workflows.pki import certificates
+    from etcdpilot.workflows.pki import certificate_commands
 
     try:
         async with opened(chosen) as context:
-            return await certificates.report(context)
+            return await certificate_commands.report(context)
     except Unavailable:
         if chosen.access:
             found = await report_without_members(chosen.config, chosen.name)

@@ -13,8 +13,8 @@ from typing import TYPE_CHECKING
 import click
 
 from etcdpilot.console.groups import flag
-from etcdpilot.console.recovery.backup_stores import Finder, is_on_member
 from etcdpilot.console.recovery.recoveries import RECOVERY, recover_cluster
+from etcdpilot.console.recovery.store_selection import Finder, is_on_member
 from etcdpilot.console.selecting.invocation import (
     DIFF,
     ENDPOINTS,
@@ -24,7 +24,7 @@ from etcdpilot.console.selecting.invocation import (
     Invocation,
     shared,
 )
-from etcdpilot.console.selecting.options import TOOLS_FOR_COPIES
+from etcdpilot.console.selecting.shared_options import TOOLS_FOR_COPIES
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import SpecError
 from etcdpilot.model.reports.survivors import RECOVER_DATA
@@ -115,7 +115,7 @@ def data(
         )
         recover_cluster(call, options, member, meant, base)
         return
-    from etcdpilot.console.recovery.salvage import salvaged_file_document, salvaged_file_text
+    from etcdpilot.console.recovery.salvage_output import salvaged_file_document, salvaged_file_text
     from etcdpilot.workflows.backup.salvage import SalvageOrder
 
     refuse_options(of_cluster, "is for the members of a cluster, and cannot be used with PATH")

@@ -2,7 +2,7 @@
 
 import click
 
-from etcdpilot.console.changing.changes import maintain
+from etcdpilot.console.changing.terminal_changes import maintain
 from etcdpilot.console.selecting.invocation import CHANGES, ENDPOINTS, FILE, Invocation, shared
 
 
@@ -24,6 +24,6 @@ def nospace(call: Invocation, keep: int) -> None:
     Keys keep their values. Older history is deleted and remains only in the backup. If the database
     is still nearly full, the command fails, and says what fills it and what would free enough.
     """
-    from etcdpilot.workflows.commands import changes
+    from etcdpilot.workflows.commands import command_changes
 
-    maintain(call, call.choose_cluster(), changes.recover_nospace(keep_history=keep))
+    maintain(call, call.choose_cluster(), command_changes.recover_nospace(keep_history=keep))

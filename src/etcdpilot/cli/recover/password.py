@@ -5,7 +5,7 @@ import asyncio
 import click
 
 from etcdpilot.console.changing.dialog import Terminal, confirm_steps
-from etcdpilot.console.findings import status
+from etcdpilot.console.findings import status_output
 from etcdpilot.console.groups import flag
 from etcdpilot.console.selecting.invocation import CHANGES, ENDPOINTS, FILE, Invocation, shared
 
@@ -25,17 +25,17 @@ def password(call: Invocation, allow_interruption: bool) -> None:
     is missing. If etcdpilot does not manage the hosts, it prints the commands to run there.
     """
     from etcdpilot.workflows.change.execute import execute
-    from etcdpilot.workflows.commands import changes
-    from etcdpilot.workflows.doctor import root_password
+    from etcdpilot.workflows.commands import command_changes
+    from etcdpilot.workflows.doctor import password_recovery
 
     chosen = call.choose_cluster()
     if not chosen.owns_configuration:
-        raise asyncio.run(root_password.steps_by_hand(chosen.without_login()))
+        raise asyncio.run(password_recovery.steps_by_hand(chosen.without_login()))
     nothing = "Authentication is not enabled, so root needs no password."
     terminal = Terminal(confirm_steps(yes=call.yes), call.format, nothing)
-    change = changes.recover_password(allow_interruption=allow_interruption)
+    change = command_changes.recover_password(allow_interruption=allow_interruption)
     outcome = asyncio.run(execute(chosen, change, terminal))
-    file = root_password.place_of_new_password(outcome, chosen.state)
+    file = password_recovery.place_of_new_password(outcome, chosen.state)
     if call.prints_text and outcome.status is not None and file is not None:
-        click.echo(status.summary(outcome.status))
+        click.echo(status_output.summary(outcome.status))
         click.echo(f"The password of root is now the one in {file}")

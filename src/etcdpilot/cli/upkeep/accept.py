@@ -3,7 +3,7 @@
 import click
 
 from etcdpilot.console.groups import flag
-from etcdpilot.console.results import maintenance as texts
+from etcdpilot.console.results import maintenance_output
 from etcdpilot.console.selecting.invocation import DRY_RUN, FILE, OUTPUT, Invocation, shared
 
 
@@ -28,5 +28,8 @@ def accept(call: Invocation, words: tuple[str, ...], reason: str, always: bool, 
         warnings = accept_warnings(root, name, reason, always=always)
     if always:  # so that the printed way to take it back covers the code too
         words = words[:1]
-    document = {"accepted": not undo, "warnings": list(map(texts.acceptance_document, warnings))}
-    call.print_report(document, texts.acceptance_text(warnings, words, is_undone=undo))
+    document = {
+        "accepted": not undo,
+        "warnings": list(map(maintenance_output.acceptance_document, warnings)),
+    }
+    call.print_report(document, maintenance_output.acceptance_text(warnings, words, is_undone=undo))

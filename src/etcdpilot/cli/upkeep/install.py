@@ -14,7 +14,7 @@ from etcdpilot.console.advice import say, warn
 from etcdpilot.console.changing.as_root import continue_as_root
 from etcdpilot.console.changing.backup_setup import closing_text
 from etcdpilot.console.groups import flag
-from etcdpilot.console.results.timers import print_installed, print_removed
+from etcdpilot.console.results.timer_output import print_installed, print_removed
 from etcdpilot.console.selecting.invocation import DRY_RUN, FILE, OUTPUT, Invocation, shared
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import HostFailed

@@ -14,7 +14,7 @@ import click
 from etcdpilot.console import documents
 from etcdpilot.console.advice import say, warn
 from etcdpilot.console.groups import flag
-from etcdpilot.console.results import maintenance as texts
+from etcdpilot.console.results import maintenance_output
 from etcdpilot.console.selecting import endpoints
 from etcdpilot.console.selecting.cluster_queries import find_diagnosis
 from etcdpilot.console.selecting.cluster_selection import find_default
@@ -93,7 +93,7 @@ def maintain(
     call: Invocation, chosen: Cluster, only: frozenset[Task], *, scheduled: bool
 ) -> NoReturn:
     from etcdpilot.workflows.upkeep.current_problems import overview_of
-    from etcdpilot.workflows.upkeep.maintenance import run_alone
+    from etcdpilot.workflows.upkeep.maintenance_run import run_alone
     from etcdpilot.workflows.upkeep.watchdog import after_run, before_run, require_no_hung_run
 
     # Without records, a run would create the state directory again after `destroy`.
@@ -102,7 +102,7 @@ def maintain(
     def show(result: TaskResult) -> None:
         report(None)
         if call.prints_text:
-            say(texts.result_text(result))
+            say(maintenance_output.result_text(result))
 
     if not call.dry_run:
         before_run(chosen)
@@ -113,9 +113,11 @@ def maintain(
     overview = overview_of(chosen.state)
     if call.wants_json:
         facts = (overview.record, overview.proposals)
-        click.echo(documents.dump(texts.record_document(*facts, accepted=overview.accepted)))
+        click.echo(
+            documents.dump(maintenance_output.record_document(*facts, accepted=overview.accepted))
+        )
     elif has_run:
-        say(texts.needs_text(overview.record, overview.proposals, overview.accepted))
+        say(maintenance_output.needs_text(overview.record, overview.proposals, overview.accepted))
     else:
         say(
             Remedy("Another run is in progress. To see what it has done:", Command("upkeep status"))
@@ -128,7 +130,7 @@ def maintain(
 
 
 def report_failure(call: Invocation, chosen: Cluster | None, error: Exception) -> None:
-    from etcdpilot.console.errors import unforeseen
+    from etcdpilot.console.error_output import unforeseen
     from etcdpilot.workflows.upkeep.watchdog import report_failed_run
 
     file = Path(call.file) if call.file else find_default()
@@ -158,10 +160,10 @@ def try_message(call: Invocation) -> None:
 
 def check(call: Invocation, chosen: Cluster, *, scheduled: bool) -> NoReturn:
     from etcdpilot.model.reports.health_answers import Health, ProofOf
-    from etcdpilot.workflows.upkeep.access import check_access
+    from etcdpilot.workflows.upkeep.run_access import check_access
 
     access = Health(asyncio.run(check_access(maintained(chosen))))
-    call.print_report(documents.health_document(access), texts.access_text(access))
+    call.print_report(documents.health_document(access), maintenance_output.access_text(access))
     lacks_login = any(each.what is ProofOf.LOG_IN and not each.holds for each in access.proofs)
     if scheduled and lacks_login and call.prints_text:
         click.echo(NO_AGENT)
@@ -169,7 +171,7 @@ def check(call: Invocation, chosen: Cluster, *, scheduled: bool) -> NoReturn:
 
 
 def maintained(chosen: Cluster, *, by_timer: bool = False) -> MaintainedCluster:
-    from etcdpilot.console.errors import unforeseen
+    from etcdpilot.console.error_output import unforeseen
     from etcdpilot.workflows.change.execute import execute
     from etcdpilot.workflows.upkeep.unattended import MaintainedCluster
 

@@ -15,7 +15,7 @@ from etcdpilot.files.environment import child_environment
 from etcdpilot.files.sudo import existing_part
 from etcdpilot.model.advice import Advice, Command, Remedy
 from etcdpilot.model.errors import Refused
-from etcdpilot.model.spec.shared_state import KEYS_VARIABLE
+from etcdpilot.model.spec.shared_state_settings import KEYS_VARIABLE
 from etcdpilot.workflows.timers.store_access import STORE_VARIABLES
 
 CHOICE = ("ETCDPILOT_FILE", "ETCDPILOT_STATE")  # variables that select the cluster

@@ -15,7 +15,7 @@ import click
 
 from etcdpilot.console import documents
 from etcdpilot.console.advice import say
-from etcdpilot.console.changing import plans
+from etcdpilot.console.changing import plan_output
 from etcdpilot.console.selecting.invocation import Format, wants_details
 from etcdpilot.console.text import clean, wrapped
 from etcdpilot.libs.prompts import ask_in_own_thread
@@ -47,7 +47,7 @@ class Terminal:
     nothing: str = ""  # printed instead of a plan without steps
     skip_empty: bool = False  # print no text at all for such a plan
     details: bool = field(default_factory=lambda: wants_details())
-    progress: plans.ProgressPrinter = field(default_factory=plans.ProgressPrinter)
+    progress: plan_output.ProgressPrinter = field(default_factory=plan_output.ProgressPrinter)
 
     def show_plan(self, plan: Plan) -> None:
         """Print a plan as text or as a line of JSON, depending on the output format."""
@@ -62,8 +62,8 @@ class Terminal:
     def text_of(self, plan: Plan) -> str:
         """Word a plan, or return the command's own text if the plan has no steps."""
         if plan.changes_nothing and self.nothing:
-            return "\n".join([*plans.warning_lines(plan), self.nothing])
-        return plans.agreement_text(plan, details=self.details)
+            return "\n".join([*plan_output.warning_lines(plan), self.nothing])
+        return plan_output.agreement_text(plan, details=self.details)
 
     async def ask(self, context: ClusterContext, plan: Plan) -> None:
         """Return if the user agrees to the plan, and raise Refused otherwise."""
@@ -82,7 +82,7 @@ class Terminal:
 
         They are printed by `print_ways_back`, at the latest when the command ends or fails.
         """
-        from etcdpilot.console.changing.way_back import way_back_document, way_back_text
+        from etcdpilot.console.changing.way_back_output import way_back_document, way_back_text
 
         text = way_back_text(ways)
         if self.format is Format.EVENTS:
@@ -98,7 +98,9 @@ class Terminal:
         `cli.main` raises that when the command has done and printed everything else.
         """
         click.get_current_context().obj["unhealthy"] = unhealthy
-        self.progress = plans.ProgressPrinter()  # the plan of a further stage replaces no other
+        self.progress = (
+            plan_output.ProgressPrinter()
+        )  # the plan of a further stage replaces no other
 
 
 def print_ways_back(ctx: click.Context) -> None:

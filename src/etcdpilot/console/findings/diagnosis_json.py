@@ -9,9 +9,9 @@ from etcdpilot.console.documents import (
     finding_document,
     next_step_document,
 )
-from etcdpilot.console.findings.diagnosis import answers_of
+from etcdpilot.console.findings.diagnosis_output import answers_of
 from etcdpilot.diagnosing.summary.effects import is_cause_unknown
-from etcdpilot.diagnosing.summary.member_blocks import member_blocks
+from etcdpilot.diagnosing.summary.evidence_blocks import member_blocks
 from etcdpilot.model.advice import rendered
 from etcdpilot.model.json_values import to_json
 from etcdpilot.model.knowledge import Known

@@ -11,11 +11,11 @@ from pathlib import Path
 
 from etcdpilot import __version__
 from etcdpilot.console.advice import shown
-from etcdpilot.console.findings.diagnosis import QUESTIONS, answer_text, answers_of, counted
-from etcdpilot.console.findings.status import quorum_text
+from etcdpilot.console.findings.diagnosis_output import QUESTIONS, answer_text, answers_of, counted
+from etcdpilot.console.findings.status_output import quorum_text
 from etcdpilot.console.text import clean
 from etcdpilot.diagnosing.cluster_state import CLUSTER, standing
-from etcdpilot.diagnosing.summary.member_blocks import member_blocks
+from etcdpilot.diagnosing.summary.evidence_blocks import member_blocks
 from etcdpilot.files.atomic_writes import write_private
 from etcdpilot.model.advice import Advice, Command, Part, Remedy
 from etcdpilot.model.findings import Finding

@@ -11,10 +11,9 @@ import click
 
 from etcdpilot.console.changing.dialog import Terminal
 from etcdpilot.console.groups import flag
-from etcdpilot.console.losses import cause_lines
-from etcdpilot.console.recovery.backup_stores import Finder, with_keys
+from etcdpilot.console.loss_output import cause_lines
 from etcdpilot.console.recovery.copy_table import USED, CopyRow, copy_table
-from etcdpilot.console.recovery.restores import (
+from etcdpilot.console.recovery.restore_dialog import (
     CONFIRMED,
     KEEP_REVISIONS,
     LOST,
@@ -22,8 +21,9 @@ from etcdpilot.console.recovery.restores import (
     confirm_restore,
     print_ending,
 )
+from etcdpilot.console.recovery.store_selection import Finder, with_keys
 from etcdpilot.console.selecting.invocation import together
-from etcdpilot.console.selecting.options import MEANT
+from etcdpilot.console.selecting.shared_options import MEANT
 from etcdpilot.console.text import clean, columns
 from etcdpilot.model.reports.copies import DataCopy
 

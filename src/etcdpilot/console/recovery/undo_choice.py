@@ -9,8 +9,8 @@ from copy import replace
 from pathlib import Path
 
 from etcdpilot.backups.plain_snapshot import UNCHECKED_VALUES, BackupInput, reading
-from etcdpilot.console.recovery.backup_stores import Finder
-from etcdpilot.console.recovery.undo_events import History, age_of, summary_of
+from etcdpilot.console.recovery.store_selection import Finder
+from etcdpilot.console.recovery.undo_event_output import History, age_of, summary_of
 from etcdpilot.console.text import clean
 from etcdpilot.libs.salvage.common_records import compare_records, differing_entries
 from etcdpilot.libs.snapshot.bbolt import BoltFile

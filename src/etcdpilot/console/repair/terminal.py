@@ -14,15 +14,15 @@ import click
 
 from etcdpilot.backups.plain_snapshot import BackupInput
 from etcdpilot.console.advice import selection
-from etcdpilot.console.changing.changes import format_for
 from etcdpilot.console.changing.dialog import ask, confirm, confirm_steps, prompting, steps_of
+from etcdpilot.console.changing.terminal_changes import format_for
 from etcdpilot.console.documents import dump
-from etcdpilot.console.findings.diagnosis import finding_text
-from etcdpilot.console.recovery.backup_stores import Finder
+from etcdpilot.console.findings.diagnosis_output import finding_text
 from etcdpilot.console.recovery.copy_table import copy_table
-from etcdpilot.console.recovery.restores import RestoreOutcome, after_text, restore_outcome
-from etcdpilot.console.repair import report as reports
-from etcdpilot.console.repair.screen import PlanPrinter, RepairScreen
+from etcdpilot.console.recovery.restore_dialog import RestoreOutcome, after_text, restore_outcome
+from etcdpilot.console.recovery.store_selection import Finder
+from etcdpilot.console.repair import repair_summary
+from etcdpilot.console.repair.repair_screen import PlanPrinter, RepairScreen
 from etcdpilot.console.selecting import endpoints
 from etcdpilot.console.selecting.invocation import Invocation
 from etcdpilot.console.text import indented, wrapped
@@ -181,25 +181,27 @@ class RepairTerminal:
     def show_summary(self, report: RepairReport) -> None:
         """Print the result, where the old data is, the way back, and last what is left to do."""
         if self.call.wants_json:
-            click.echo(dump(reports.report_document(report)))
+            click.echo(dump(repair_summary.report_document(report)))
             return
         self.sum_up_steps()
-        self.screen.print_paragraph(reports.report_text(report, self.ending))
+        self.screen.print_paragraph(repair_summary.report_text(report, self.ending))
         if report.error is not None:
             self.screen.close_gap()
 
     def show_interruption(self, report: RepairReport) -> None:
         """Print what the summary would have said of a restore, the way back and the tasks."""
         self.sum_up_steps()
-        text = "" if self.call.wants_json else reports.interruption_text(report, self.ending)
+        text = "" if self.call.wants_json else repair_summary.interruption_text(report, self.ending)
         if text:
             self.screen.print_paragraph(text)
 
     @property
-    def ending(self) -> reports.Ending:
+    def ending(self) -> repair_summary.Ending:
         """Return what this terminal has kept for the summary."""
         findings, shows_details = tuple(self.screen.held_back), self.screen.shows_details
-        return reports.Ending(self.restored, findings, shows_details, self.has_uncounted_loss)
+        return repair_summary.Ending(
+            self.restored, findings, shows_details, self.has_uncounted_loss
+        )
 
 
 def unmarked(advice: Advice) -> str:

@@ -29,7 +29,7 @@ def run_check[Seen](looking: Coroutine[Any, Any, Seen]) -> Seen:
     try:
         return asyncio.run(looking)
     except (ClusterFailed, HostFailed) as error:
-        from etcdpilot.console.errors import show
+        from etcdpilot.console.error_output import show
 
         show(error)
         sys.exit(1)
@@ -66,7 +66,7 @@ def find_diagnosis(
     if not cluster.has_file:
         return partial(look_at_cluster, cluster.as_found_now(), depth, effort)
     from etcdpilot.workflows.context.missing_files import naming_missing_files, with_missing_files
-    from etcdpilot.workflows.doctor.timers import with_timer_findings
+    from etcdpilot.workflows.doctor.timer_probes import with_timer_findings
     from etcdpilot.workflows.upkeep.current_problems import with_open_problems
 
     wanted, root = cluster.wanted, cluster.state
@@ -99,7 +99,7 @@ async def look_at_cluster(
     except (EtcdpilotError, OSError) as error:
         if not cluster.owns_configuration:
             raise
-        from etcdpilot.console.errors import unforeseen
+        from etcdpilot.console.error_output import unforeseen
         from etcdpilot.workflows.doctor.unopened import diagnose_unopened
 
         cause = unforeseen(error) if isinstance(error, OSError) else error

@@ -4,7 +4,7 @@ reach."""
 from collections.abc import Iterable, Iterator, Sequence
 from copy import replace
 
-from etcdpilot.diagnosing.causes import OUTAGES
+from etcdpilot.diagnosing.cause_order import OUTAGES
 from etcdpilot.diagnosing.cluster_state import standing
 from etcdpilot.diagnosing.wording.firewall_advice import opening
 from etcdpilot.diagnosing.wording.option_edits import installed_as, with_places
@@ -22,9 +22,9 @@ from etcdpilot.model.code_names import (
 )
 from etcdpilot.model.etcd.peer_urls import urls_in
 from etcdpilot.model.findings import Finding, HealthQuestion, Severity
-from etcdpilot.model.reports.client_paths import OPEN_A_ROUTE, NeededTunnel, describe_tunnels
-from etcdpilot.model.reports.connections import PortAccess, PortReach
+from etcdpilot.model.reports.client_path_results import OPEN_A_ROUTE, NeededTunnel, describe_tunnels
 from etcdpilot.model.reports.evidence import ClusterEvidence
+from etcdpilot.model.reports.reachability import PortAccess, PortReach
 from etcdpilot.model.sentences import listed
 from etcdpilot.model.state.member_state import Standing
 

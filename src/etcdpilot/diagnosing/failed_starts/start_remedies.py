@@ -4,7 +4,7 @@ import re
 from copy import replace
 
 from etcdpilot.diagnosing.cluster_state import quorum_of
-from etcdpilot.diagnosing.database.histories import answering_copies
+from etcdpilot.diagnosing.database.history_rules import answering_copies
 from etcdpilot.diagnosing.failed_starts.data_remedies import LOOK_AT_ALL, adding, joining
 from etcdpilot.diagnosing.failed_starts.unit_remedies import (
     data_folders,
@@ -26,7 +26,7 @@ from etcdpilot.diagnosing.faults.unit_faults import (
     files_at_fault,
     suspects,
 )
-from etcdpilot.diagnosing.members.hosts import ways_to_free_disk
+from etcdpilot.diagnosing.members.host_rules import ways_to_free_disk
 from etcdpilot.diagnosing.wording.option_edits import change_options, target_of
 from etcdpilot.diagnosing.wording.whole_logs import read_whole_log
 from etcdpilot.libs.identifiers import as_hex

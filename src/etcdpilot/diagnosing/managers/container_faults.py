@@ -8,7 +8,7 @@ from collections.abc import Iterator
 from copy import replace
 from functools import partial
 
-from etcdpilot.diagnosing.causes import with_cause
+from etcdpilot.diagnosing.cause_order import with_cause
 from etcdpilot.diagnosing.cluster_state import standings_of_voters, working_names
 from etcdpilot.diagnosing.thresholds import GIB, MIB
 from etcdpilot.diagnosing.wording.option_edits import file_edits, with_edits

@@ -5,7 +5,7 @@ import posixpath
 import re
 from collections.abc import Iterator
 
-from etcdpilot.diagnosing.causes import with_cause
+from etcdpilot.diagnosing.cause_order import with_cause
 from etcdpilot.diagnosing.wording.option_edits import installed_as, target_of
 from etcdpilot.model.advice import Act, Command, Remedy, instruct
 from etcdpilot.model.code_names import PARKED_CONTROL_PLANE, SECOND_MANIFEST

@@ -11,7 +11,7 @@ from collections.abc import Mapping
 
 from msgspec import Struct
 
-from etcdpilot.diagnosing.members.options import with_files
+from etcdpilot.diagnosing.members.option_risks import with_files
 from etcdpilot.model.advice import Act, Command, Placeholder, Remedy, Word
 from etcdpilot.model.reports.evidence import ClusterEvidence, MemberEvidence
 from etcdpilot.model.spec.managers import Manager

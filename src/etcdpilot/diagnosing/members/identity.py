@@ -17,7 +17,7 @@ from etcdpilot.diagnosing.cluster_state import (
     standing,
     standings_of_voters,
 )
-from etcdpilot.diagnosing.members.membership import (
+from etcdpilot.diagnosing.members.membership_rules import (
     is_hung,
     lacks_cause,
     reason,

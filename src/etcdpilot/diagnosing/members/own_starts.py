@@ -4,8 +4,8 @@ from collections.abc import Iterator
 from copy import replace
 
 from etcdpilot.diagnosing.cluster_state import statuses_of
-from etcdpilot.diagnosing.members.options import options_of
-from etcdpilot.lint.member_files import MemberFiles
+from etcdpilot.diagnosing.members.option_risks import options_of
+from etcdpilot.lint.installed_files import MemberFiles
 from etcdpilot.lint.start_rules import service_findings
 from etcdpilot.model.code_names import NEXT_START_FAILS
 from etcdpilot.model.etcd.versions import Version

@@ -7,7 +7,7 @@ from collections.abc import Iterator, Sequence
 from urllib.parse import urlsplit
 
 from etcdpilot.diagnosing.cluster_state import members_of, metrics_of, statuses_of
-from etcdpilot.diagnosing.members.peers import pairs_apart
+from etcdpilot.diagnosing.members.peer_rules import pairs_apart
 from etcdpilot.model.addresses import is_address
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.code_names import PEER_CALLS_FAIL

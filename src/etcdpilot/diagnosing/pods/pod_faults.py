@@ -8,7 +8,7 @@ from collections.abc import Iterator
 from datetime import timedelta
 
 from etcdpilot.diagnosing.cluster_state import quorum_of, standing
-from etcdpilot.diagnosing.failed_starts.starts import OF_CLUSTER, OF_MEMBER, following
+from etcdpilot.diagnosing.failed_starts.start_findings import OF_CLUSTER, OF_MEMBER, following
 from etcdpilot.diagnosing.faults.start_faults import has_run_less
 from etcdpilot.diagnosing.pods.pod_errors import script_error, value_correction
 from etcdpilot.diagnosing.pods.pod_rollouts import depends_on_data, has_untried_image

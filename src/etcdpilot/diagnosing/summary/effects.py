@@ -3,7 +3,7 @@
 from collections.abc import Sequence
 
 from etcdpilot.diagnosing.cluster_state import quorum_of, standings_of_voters
-from etcdpilot.diagnosing.summary.questions import OF_DIFFERENT_DATA, why_nothing_is_known
+from etcdpilot.diagnosing.summary.five_questions import OF_DIFFERENT_DATA, why_nothing_is_known
 from etcdpilot.model.code_names import NO_LEADER, NO_QUORUM, PEER_CALLS_FAIL, UNKNOWN_CRASH
 from etcdpilot.model.findings import Finding, HealthQuestion
 from etcdpilot.model.reports.evidence import ClusterEvidence, active_alarms

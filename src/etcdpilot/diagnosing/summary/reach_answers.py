@@ -42,9 +42,9 @@ from etcdpilot.model.etcd.peer_urls import urls_in
 from etcdpilot.model.findings import Finding, HealthQuestion, Severity
 from etcdpilot.model.knowledge import Known
 from etcdpilot.model.reports.certificate_rows import ISSUED
-from etcdpilot.model.reports.connections import PortAccess, PortReach
 from etcdpilot.model.reports.evidence import ClusterEvidence, MemberEvidence
 from etcdpilot.model.reports.health_answers import HealthAnswer, Reply, against
+from etcdpilot.model.reports.reachability import PortAccess, PortReach
 from etcdpilot.model.sentences import listed
 from etcdpilot.model.spec.containers import Engine
 from etcdpilot.model.state.installed import InstalledMember, NextStart

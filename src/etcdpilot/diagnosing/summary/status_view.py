@@ -1,6 +1,6 @@
 """Sums a diagnosis up as `status` shows it: a row for each member, and what needs attention."""
 
-__lazy_modules__ = ["etcdpilot.diagnosing.members.running_change"]
+__lazy_modules__ = ["etcdpilot.diagnosing.members.running_change_findings"]
 
 from collections.abc import Sequence
 from copy import replace
@@ -11,8 +11,8 @@ from etcdpilot.diagnosing.cluster_state import (
     standing,
     statuses_of,
 )
-from etcdpilot.diagnosing.members.membership import listed_ids_of
-from etcdpilot.diagnosing.members.running_change import during
+from etcdpilot.diagnosing.members.membership_rules import listed_ids_of
+from etcdpilot.diagnosing.members.running_change_findings import during
 from etcdpilot.libs.identifiers import as_hex
 from etcdpilot.model import code_names
 from etcdpilot.model.etcd.space import DEFAULT_QUOTA

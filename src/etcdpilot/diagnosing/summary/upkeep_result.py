@@ -6,8 +6,8 @@ from copy import replace
 from datetime import timedelta
 
 from etcdpilot.diagnosing.cluster_state import CLUSTER, members_of, standing
-from etcdpilot.diagnosing.database.past_data import OF_HISTORIES
-from etcdpilot.diagnosing.summary.questions import health_answers
+from etcdpilot.diagnosing.database.past_data_rules import OF_HISTORIES
+from etcdpilot.diagnosing.summary.five_questions import health_answers
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.code_names import (
     BEHIND_BACKUP,

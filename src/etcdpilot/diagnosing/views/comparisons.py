@@ -5,7 +5,7 @@ from copy import replace
 
 from etcdpilot.diagnosing.cluster_state import is_on, quorum_of, statuses_of
 from etcdpilot.diagnosing.faults.start_faults import entries_of
-from etcdpilot.diagnosing.views.member import MemberComparison, Mistake
+from etcdpilot.diagnosing.views.member_mistakes import MemberComparison, Mistake
 from etcdpilot.diagnosing.wording.option_edits import restart_with, target_of
 from etcdpilot.model.addresses import MemberUrl
 from etcdpilot.model.advice import Advice, Command
@@ -16,7 +16,7 @@ from etcdpilot.model.etcd.etcd_options import BY_NAME
 from etcdpilot.model.etcd.peer_urls import may_lead_to, urls_in
 from etcdpilot.model.facts import Ailment, AilmentKind, FindingFacts, Fix
 from etcdpilot.model.findings import Finding, Severity
-from etcdpilot.model.reports.connections import PortReach
+from etcdpilot.model.reports.reachability import PortReach
 from etcdpilot.model.reports.starts import StartFault
 from etcdpilot.model.sentences import clean, listed
 from etcdpilot.rendering.process_options import options_that_differ

@@ -9,7 +9,7 @@ from difflib import get_close_matches
 
 from etcdpilot.diagnosing.cluster_state import statuses_of
 from etcdpilot.diagnosing.faults.start_faults import denied_path
-from etcdpilot.diagnosing.views.member import LISTENING, MemberComparison, Mistake
+from etcdpilot.diagnosing.views.member_mistakes import LISTENING, MemberComparison, Mistake
 from etcdpilot.diagnosing.wording.option_edits import (
     file_edits,
     target_of,
@@ -17,7 +17,7 @@ from etcdpilot.diagnosing.wording.option_edits import (
     with_same_data,
 )
 from etcdpilot.lint.compose_service import Files, ServiceKey
-from etcdpilot.lint.member_files import Changes, MemberFiles
+from etcdpilot.lint.installed_files import Changes, MemberFiles
 from etcdpilot.model.advice import Act, Command, instruct
 from etcdpilot.model.code_names import BAD_CONTAINER_SETTING, EMPTY_CONTAINER
 from etcdpilot.model.edits import AccessEdit, SetAside

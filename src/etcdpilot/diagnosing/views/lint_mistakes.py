@@ -4,13 +4,13 @@ from collections.abc import Iterator
 from copy import replace
 
 from etcdpilot.diagnosing.cluster_state import statuses_of
-from etcdpilot.diagnosing.views.member import MemberComparison, Mistake
+from etcdpilot.diagnosing.views.member_mistakes import MemberComparison, Mistake
 from etcdpilot.diagnosing.wording.option_edits import OF_PACKAGES
-from etcdpilot.lint.member_files import MemberFiles
+from etcdpilot.lint.checked_releases import EVERY_LINE, Releases
+from etcdpilot.lint.installed_files import MemberFiles
 from etcdpilot.lint.option_rules import DESTRUCTIVE
-from etcdpilot.lint.releases import EVERY_LINE, Releases
-from etcdpilot.lint.settings import Setting, SettingSource
 from etcdpilot.lint.start_rules import service_findings
+from etcdpilot.lint.start_settings import Setting, SettingSource
 from etcdpilot.lint.texts import Correction, LintFinding
 from etcdpilot.model.code_names import (
     BAD_OPTION_VALUE,

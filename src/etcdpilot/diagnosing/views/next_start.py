@@ -5,7 +5,7 @@ import re
 from collections.abc import Iterator
 from copy import replace
 
-from etcdpilot.diagnosing.views.member import LISTENING, MemberComparison, Mistake
+from etcdpilot.diagnosing.views.member_mistakes import LISTENING, MemberComparison, Mistake
 from etcdpilot.diagnosing.views.whole_files import without_options
 from etcdpilot.diagnosing.wording.option_edits import change_options, file_edits
 from etcdpilot.model.addresses import is_address, is_own_machine
@@ -16,7 +16,7 @@ from etcdpilot.model.findings import Finding, HealthQuestion, Severity
 from etcdpilot.model.sentences import clean, listed
 from etcdpilot.model.spec.managers import Kubeadm
 from etcdpilot.model.state.installed import InstalledMember, NextStart
-from etcdpilot.rendering.manifests import host_mounts, with_host_mount
+from etcdpilot.rendering.static_pod_options import host_mounts, with_host_mount
 
 SAVE = Remedy("Leave it running, and first save what it serves:", Command("backup save etcd.db"))
 
@@ -156,7 +156,7 @@ def dropped_volume(member: InstalledMember) -> Iterator[Finding]:
     engine = member.engine
     if not (engine and engine.service and engine.folders) or engine.is_reproduced or engine.unkept:
         return
-    from etcdpilot.lint.member_files import MemberFiles
+    from etcdpilot.lint.installed_files import MemberFiles
 
     folder, start = engine.folders[0], MemberFiles(member.files).in_force
     path = posixpath.normpath((start and start.value("data-dir")) or folder.path)
@@ -179,7 +179,7 @@ def other_path_in_container(member: InstalledMember) -> Iterator[Finding]:
     engine = member.engine
     if not (engine and engine.unit_file and engine.folders) or engine.unkept or engine.is_bitnami:
         return
-    from etcdpilot.lint.member_files import MemberFiles
+    from etcdpilot.lint.installed_files import MemberFiles
 
     in_use, start = engine.folders[0].path, MemberFiles(member.files).in_force
     path = posixpath.normpath((start and start.value("data-dir")) or in_use)

@@ -4,7 +4,7 @@ import re
 from collections.abc import Iterator, Mapping
 
 from etcdpilot.diagnosing.faults.start_faults import entries_of
-from etcdpilot.diagnosing.views.member import MemberComparison, Mistake
+from etcdpilot.diagnosing.views.member_mistakes import MemberComparison, Mistake
 from etcdpilot.diagnosing.wording.option_edits import target_of
 from etcdpilot.model.advice import Act, instruct
 from etcdpilot.model.edits import FileEdit
@@ -83,7 +83,7 @@ def lost_options(member: MemberComparison) -> tuple[Mapping[str, str | None], st
 
 
 def text_with(options: Mapping[str, str | None], file: StartFile, member: MemberComparison) -> str:
-    from etcdpilot.lint.member_files import MemberFiles
+    from etcdpilot.lint.installed_files import MemberFiles
 
     others = [each for each in member.installed.files if each.path != file.path]
     text = file.text if file.text.strip() else BEGINNINGS.get(file.role, "")

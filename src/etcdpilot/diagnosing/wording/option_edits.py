@@ -23,7 +23,7 @@ from etcdpilot.model.spec.managers import Manager
 from etcdpilot.model.state.installed import FileRole, InstalledMember, StartFile
 
 if TYPE_CHECKING:
-    from etcdpilot.lint.member_files import Changes
+    from etcdpilot.lint.installed_files import Changes
 
 OF_PACKAGES = ("/lib/", "/usr/")
 DROP_IN = "/etc/systemd/system/{}.d/zz-options.conf"  # systemd reads them in the order of names
@@ -53,7 +53,7 @@ def edits_for_options(
     """Return None if the member's files are not known, or not understood."""
     if member is None or not member.files or member.has_unknown_options:
         return None
-    from etcdpilot.lint.member_files import MemberFiles  # few commands need it
+    from etcdpilot.lint.installed_files import MemberFiles  # few commands need it
 
     changed = MemberFiles(member.files).with_options(changes)
     return tuple(file_edits(member, changed.files, is_guess=is_guess)) if changed else None
@@ -83,7 +83,7 @@ def restart_with(changes: Changes, evidence: ClusterEvidence, *names: str) -> Fi
 
 def with_same_data(member: InstalledMember, changed: Sequence[StartFile]) -> tuple[StartFile, ...]:
     """Keep a container on its data: a corrected `data-dir` or `name` would lead elsewhere."""
-    from etcdpilot.lint.member_files import MemberFiles
+    from etcdpilot.lint.installed_files import MemberFiles
 
     engine = member.engine
     if not (engine and engine.folders and member.seen.data_folders) or engine.is_bitnami:

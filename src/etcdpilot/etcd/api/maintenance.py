@@ -15,7 +15,7 @@ from etcdpilot.etcd.transport.calls import Part
 from etcdpilot.model.etcd.answers import Alarm, AlarmType, HashOfKeys, Header, MemberStatus
 
 if TYPE_CHECKING:
-    from etcdpilot.etcd.api.snapshots import SnapshotStream
+    from etcdpilot.etcd.api.snapshot_stream import SnapshotStream
 
 ALARM_TYPES = {
     AlarmType.NOSPACE: pb.AlarmMember.NOSPACE,
@@ -91,7 +91,7 @@ class Maintenance(Part):
 
     def snapshot(self) -> SnapshotStream:
         """The member's database in chunks of bytes; see SnapshotStream."""
-        from etcdpilot.etcd.api.snapshots import SnapshotStream
+        from etcdpilot.etcd.api.snapshot_stream import SnapshotStream
 
         return SnapshotStream(self._calls)
 

@@ -36,9 +36,9 @@ from etcdpilot.etcd.transport.failures import (
     error_of,
     require_not_done,
 )
-from etcdpilot.etcd.transport.login import LEARNER, MemberLogin, TokenLogin
 from etcdpilot.etcd.transport.methods import AUTHENTICATE, LEASE_REVOKE, WATCH_LOCAL, RpcMethod
 from etcdpilot.etcd.transport.probe_deadlines import scaled
+from etcdpilot.etcd.transport.token_login import LEARNER, MemberLogin, TokenLogin
 from etcdpilot.libs.request_log import is_tracing, traced
 from etcdpilot.model.unreachable import NoAnswer
 

@@ -132,7 +132,7 @@ def require_not_done(call: str, failures: Iterable[errors.Failure], last: errors
 
 
 def _rejected(call: str, last: errors.Failure, request: object) -> errors.Rejected:
-    from etcdpilot.etcd.transport.permissions import explain_refusal
+    from etcdpilot.etcd.transport.denials import explain_refusal
 
     what = f"etcd refused {call}: {last.text or last.code}"
     if "has been compacted" in last.text:

@@ -6,7 +6,7 @@ from typing import Any
 
 from cryptography import x509
 
-from etcdpilot.features.cfssl.errors import (
+from etcdpilot.features.cfssl.cfssl_errors import (
     KEY_MISMATCH,
     PARSE_CERTIFICATE,
     PRIVATE_KEY_ENCRYPTED,
@@ -25,7 +25,7 @@ from etcdpilot.pki.certificate_parser import (
     pem,
     read_certificate,
 )
-from etcdpilot.pki.keys import PrivateKey, load_key, traditional_key_pem
+from etcdpilot.pki.private_keys import PrivateKey, load_key, traditional_key_pem
 
 _SUBJECT_WORDS = {
     "CN": "common_name",

@@ -23,7 +23,7 @@ from etcdpilot.console.advice import shown
 from etcdpilot.console.groups import Verbs
 from etcdpilot.console.selecting.invocation import together
 from etcdpilot.console.text import clean
-from etcdpilot.features.cfssl.errors import CfsslError, CommandFailed
+from etcdpilot.features.cfssl.cfssl_errors import CfsslError, CommandFailed
 from etcdpilot.files import user_files
 from etcdpilot.files.user_files import UnreadableFile
 from etcdpilot.model.errors import SpecError

@@ -14,10 +14,20 @@ from cryptography.x509.oid import AuthorityInformationAccessOID
 from msgspec import Struct
 
 from etcdpilot.features.cfssl.certinfo import certificates_in, load_private_key
-from etcdpilot.features.cfssl.documents import JsonObject
-from etcdpilot.features.cfssl.errors import CA_MISMATCH, REQUEST, REQUEST_UNREADABLE, CfsslError
+from etcdpilot.features.cfssl.cfssl_errors import (
+    CA_MISMATCH,
+    REQUEST,
+    REQUEST_UNREADABLE,
+    CfsslError,
+)
+from etcdpilot.features.cfssl.go_json_fields import JsonObject
 from etcdpilot.features.cfssl.policies import Policy, SigningProfile, read_policy
-from etcdpilot.features.cfssl.requests import CfsslRequest, read_hosts, read_request, read_subject
+from etcdpilot.features.cfssl.request_json import (
+    CfsslRequest,
+    read_hosts,
+    read_request,
+    read_subject,
+)
 from etcdpilot.libs.pem import certificate_request
 from etcdpilot.model.spec.certificates import name_text
 from etcdpilot.pki.authority import certificate_builder, issuer_key_identifier, self_signed
@@ -30,7 +40,7 @@ from etcdpilot.pki.certificate_parser import (
     key_usage,
     pem,
 )
-from etcdpilot.pki.keys import PrivateKey, signing_hash, traditional_key_pem
+from etcdpilot.pki.private_keys import PrivateKey, signing_hash, traditional_key_pem
 
 
 @dataclass(frozen=True, slots=True)

@@ -6,8 +6,8 @@ from datetime import UTC, datetime, timedelta
 
 from msgspec import Struct, field
 
-from etcdpilot.features.cfssl.documents import JsonObject
-from etcdpilot.features.cfssl.errors import CONFIGURATION, POLICY, CfsslError
+from etcdpilot.features.cfssl.cfssl_errors import CONFIGURATION, POLICY, CfsslError
+from etcdpilot.features.cfssl.go_json_fields import JsonObject
 from etcdpilot.model.spec.certificates import KeyUsage
 from etcdpilot.pki.certificate_parser import EXTENDED_USAGES
 

@@ -13,10 +13,10 @@ from msgspec import Struct
 
 from etcdpilot.etcd.client import CoreClient
 from etcdpilot.etcd.errors import Compacted
-from etcdpilot.features.confd.log import ConfdLog
+from etcdpilot.features.confd.confd_log import ConfdLog
+from etcdpilot.features.confd.confd_settings import ConfdSettings, Resource
 from etcdpilot.features.confd.resource_file import read_resource
 from etcdpilot.features.confd.resource_update import Processor, ResourceOutcome
-from etcdpilot.features.confd.settings import ConfdSettings, Resource
 from etcdpilot.features.confd.templates.world import TemplateEnvironment
 from etcdpilot.files.permissions import require_trusted
 from etcdpilot.files.user_files import read_text

@@ -8,9 +8,9 @@ from pathlib import Path
 
 from etcdpilot.etcd.client import CoreClient
 from etcdpilot.etcd.transport.channels import Tls
-from etcdpilot.features.confd.log import ConfdLog
+from etcdpilot.features.confd.confd_log import ConfdLog
+from etcdpilot.features.confd.confd_settings import CommandLine, ConfdSettings, read_settings
 from etcdpilot.features.confd.loops import Confd, EtcdSource, one_line
-from etcdpilot.features.confd.settings import CommandLine, ConfdSettings, read_settings
 from etcdpilot.features.confd.templates.world import TemplateEnvironment
 from etcdpilot.files.permissions import require_trusted
 from etcdpilot.files.user_files import read_text

@@ -11,7 +11,7 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field
 from typing import Any
 
-from etcdpilot.features.confd.settings import Resource
+from etcdpilot.features.confd.confd_settings import Resource
 from etcdpilot.files.user_files import parse_toml
 from etcdpilot.model.errors import Problem, SpecError
 from etcdpilot.model.etcd.etcd_values import nanoseconds

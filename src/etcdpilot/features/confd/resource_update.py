@@ -23,10 +23,10 @@ from typing import Literal
 
 from msgspec import Struct
 
-from etcdpilot.features.confd.log import ConfdLog
-from etcdpilot.features.confd.settings import ConfdSettings, Resource
-from etcdpilot.features.confd.templates.functions import confd_functions
-from etcdpilot.features.confd.templates.tree import KeyTree, tree_of
+from etcdpilot.features.confd.confd_log import ConfdLog
+from etcdpilot.features.confd.confd_settings import ConfdSettings, Resource
+from etcdpilot.features.confd.templates.confd_functions import confd_functions
+from etcdpilot.features.confd.templates.template_keys import KeyTree, tree_of
 from etcdpilot.features.confd.templates.world import TemplateEnvironment
 from etcdpilot.files.environment import user_command_environment
 from etcdpilot.files.file_locks import open_handle
@@ -35,11 +35,11 @@ from etcdpilot.files.user_files import read_bytes
 from etcdpilot.libs.durable_files import rename_durably, sync
 from etcdpilot.libs.gotemplate import Limits
 from etcdpilot.libs.gotemplate.builtins import BUILTINS
-from etcdpilot.libs.gotemplate.errors import FunctionError, ParseError, TemplateError
-from etcdpilot.libs.gotemplate.executor import execute
 from etcdpilot.libs.gotemplate.functions import function
 from etcdpilot.libs.gotemplate.parser import Parsed, parse
 from etcdpilot.libs.gotemplate.string_literals import quote
+from etcdpilot.libs.gotemplate.template_errors import FunctionError, ParseError, TemplateError
+from etcdpilot.libs.gotemplate.template_executor import execute
 from etcdpilot.libs.gotemplate.values import Value
 from etcdpilot.libs.saved_text import NotText, decoded
 from etcdpilot.model.advice import Command, Remedy

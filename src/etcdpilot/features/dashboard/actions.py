@@ -19,7 +19,7 @@ from etcdpilot.model.state.rotation import RotationPhase
 from etcdpilot.model.steps.space_steps import DefragmentMember
 from etcdpilot.model.steps.steps import RestartMember
 from etcdpilot.workflows.change.interface import Goal
-from etcdpilot.workflows.commands.table import open_change
+from etcdpilot.workflows.commands.command_table import open_change
 
 if TYPE_CHECKING:
     from etcdpilot.features.dashboard.clusters import WatchedCluster
@@ -237,7 +237,7 @@ async def change_for(action: DashboardAction, cluster: WatchedCluster) -> AsyncI
 
 def require_removable(action: DashboardAction, cluster: Cluster) -> None:
     """Leave a removal to the command line if a page cannot confirm or complete it."""
-    from etcdpilot.workflows.members.membership import name_of
+    from etcdpilot.workflows.members.member_edits import name_of
 
     wanted = cluster.wanted
     if wanted.abilities.follows_manager:
@@ -254,7 +254,7 @@ def require_removable(action: DashboardAction, cluster: Cluster) -> None:
 
 def single_stage(action: DashboardAction, cluster: WatchedCluster) -> Change | None:
     """Return the stage that an action means, if its command may begin with another one."""
-    from etcdpilot.workflows.members.upgrade import upgrade_to
+    from etcdpilot.workflows.members.release_change import upgrade_to
     from etcdpilot.workflows.pki.ca_rotation import CaRotation, phase_of
 
     if action.do == "upgrade":

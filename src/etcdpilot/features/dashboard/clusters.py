@@ -13,16 +13,16 @@ from typing import TYPE_CHECKING, Protocol
 
 from etcdpilot.backups.store_urls import open_store
 from etcdpilot.backups.verification import backups
-from etcdpilot.console.errors import unforeseen
+from etcdpilot.console.error_output import unforeseen
 from etcdpilot.console.selecting.cluster_selection import selected_again
 from etcdpilot.console.selecting.endpoints import ClusterOptions, opened
-from etcdpilot.diagnosing.summary.questions import health_answers
+from etcdpilot.diagnosing.summary.five_questions import health_answers
 from etcdpilot.diagnosing.summary.status_view import with_change
-from etcdpilot.features.dashboard.changes import of_backup, of_certificates
 from etcdpilot.features.dashboard.history import STEP
 from etcdpilot.features.dashboard.history_recorder import HistoryWriter
 from etcdpilot.features.dashboard.news import News
-from etcdpilot.features.dashboard.questions import Questions
+from etcdpilot.features.dashboard.noticed_changes import of_backup, of_certificates
+from etcdpilot.features.dashboard.page_queries import Questions
 from etcdpilot.hosts.concurrency import cancel_all
 from etcdpilot.model.errors import EtcdpilotError, HostFailed, SpecError
 from etcdpilot.model.reports.depth import Depth
@@ -37,8 +37,8 @@ from etcdpilot.state.store_patience import store_deadline
 from etcdpilot.workflows.change.answers import status_of_cluster
 from etcdpilot.workflows.context.backup_stores import LOCAL_STORE, store_of
 from etcdpilot.workflows.context.cluster import Cluster
-from etcdpilot.workflows.doctor.running_change import running_change
-from etcdpilot.workflows.pki import certificates
+from etcdpilot.workflows.doctor.running_change_probe import running_change
+from etcdpilot.workflows.pki import certificate_commands
 from etcdpilot.workflows.repair.advice import with_next_step
 from etcdpilot.workflows.upkeep.current_problems import current_problems
 
@@ -372,7 +372,7 @@ class WatchedCluster:
     async def _report(self) -> None:
         context = self.connected()
         try:
-            self.certificates = await certificates.report(context)
+            self.certificates = await certificate_commands.report(context)
             self.no_certificates = None
             if self.is_managed:
                 self.writer.remember(of_certificates(self.certificates))

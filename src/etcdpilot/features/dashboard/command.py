@@ -16,7 +16,7 @@ import click
 
 from etcdpilot.console.advice import say
 from etcdpilot.console.groups import flag
-from etcdpilot.console.recovery.backup_stores import decrypt_with
+from etcdpilot.console.recovery.store_selection import decrypt_with
 from etcdpilot.console.selecting.endpoints import ClusterOptions, choose_cluster
 from etcdpilot.console.selecting.invocation import ENDPOINTS_ONLY, Invocation, shared
 from etcdpilot.model.advice import Command, Remedy
@@ -25,8 +25,8 @@ from etcdpilot.model.selection import Selection
 from etcdpilot.workflows.context.cluster import Cluster
 
 if TYPE_CHECKING:
-    from etcdpilot.features.dashboard.access import Logins
     from etcdpilot.features.dashboard.clusters import WatchedCluster
+    from etcdpilot.features.dashboard.logins_and_sessions import Logins
     from etcdpilot.features.dashboard.news import News
 
 
@@ -59,7 +59,7 @@ def dashboard(
     Prints a login link that works once. The dashboard only listens on this machine, and runs until
     Ctrl-C.
     """
-    from etcdpilot.features.dashboard.access import Logins, free_port, running_server
+    from etcdpilot.features.dashboard.logins_and_sessions import Logins, free_port, running_server
 
     if new_link:
         click.echo(running_server(port).new_link())

@@ -21,7 +21,7 @@ from etcdpilot.backups.replaced_keys import (
     read_with_successors,
 )
 from etcdpilot.backups.verification import snapshot_named
-from etcdpilot.console.recovery.backup_stores import opened_snapshot
+from etcdpilot.console.recovery.store_selection import opened_snapshot
 from etcdpilot.etcd.errors import Compacted
 from etcdpilot.features.dashboard.charts import time_of
 from etcdpilot.features.dashboard.pieces import local, some_keys
@@ -31,7 +31,7 @@ from etcdpilot.model.moments import LATEST, PastMoment
 from etcdpilot.model.units import time_text
 from etcdpilot.workflows.context.backup_stores import keyring_of
 from etcdpilot.workflows.keys.backup_keys import sorted_keys
-from etcdpilot.workflows.keys.undo import plan_undo
+from etcdpilot.workflows.keys.undo_writes import plan_undo
 
 if TYPE_CHECKING:
     from etcdpilot.backups.keyring import Keyring
@@ -39,7 +39,7 @@ if TYPE_CHECKING:
     from etcdpilot.etcd.client import CoreClient
     from etcdpilot.features.dashboard.clusters import WatchedCluster
     from etcdpilot.libs.key_value import KeyValue
-    from etcdpilot.workflows.keys.undo import UndoPlan
+    from etcdpilot.workflows.keys.undo_writes import UndoPlan
 
 
 class KeyScope(Enum):
@@ -184,7 +184,7 @@ async def keys_at_revision(
     prefix: bytes, revision: int, cluster: WatchedCluster, client: CoreClient
 ) -> EarlierKeys:
     """From etcd, or from the recorded changes if it has compacted this revision."""
-    from etcdpilot.backups.stream.moments import NotRecorded
+    from etcdpilot.backups.stream.recorded_moments import NotRecorded
 
     present = (await client.kv.range(prefix, prefix=True, count_only=True)).header.revision
     if revision > present:
@@ -206,7 +206,7 @@ async def keys_at_revision(
 
 async def keys_at_time(wish: UndoWish, cluster: WatchedCluster, client: CoreClient) -> EarlierKeys:
     """etcd knows no times. The recorded changes do, and less exactly the dashboard's history."""
-    from etcdpilot.backups.stream.moments import NotRecorded
+    from etcdpilot.backups.stream.recorded_moments import NotRecorded
 
     time = None if wish.at.lower() == LATEST else time_of(wish.at)
     if time is not None and time > datetime.now(UTC):
@@ -224,8 +224,8 @@ async def keys_at_time(wish: UndoWish, cluster: WatchedCluster, client: CoreClie
 
 
 async def recorded_keys(prefix: bytes, moment: PastMoment, cluster: WatchedCluster) -> EarlierKeys:
-    from etcdpilot.backups.stream.moments import locate
     from etcdpilot.backups.stream.point_in_time import rebuilt
+    from etcdpilot.backups.stream.recorded_moments import locate
     from etcdpilot.workflows.context.recorded_changes import chains_in
 
     chains = chains_in(cluster.store(), cluster.name, cluster.root)

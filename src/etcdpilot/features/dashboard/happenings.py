@@ -9,10 +9,10 @@ from collections.abc import Iterator, Sequence
 from datetime import UTC, datetime
 from typing import TYPE_CHECKING, Any
 
-from etcdpilot.features.dashboard.changes import Happening, of_backup
 from etcdpilot.features.dashboard.history import MOST_EVENTS
 from etcdpilot.features.dashboard.html import Html, tag
 from etcdpilot.features.dashboard.layout import address, link_to
+from etcdpilot.features.dashboard.noticed_changes import Happening, of_backup
 from etcdpilot.features.dashboard.pieces import card, local, sign
 from etcdpilot.model.advice import Command
 from etcdpilot.model.etcd.versions import Version

@@ -21,11 +21,11 @@ from datetime import timedelta
 from pathlib import Path
 from typing import Any, NamedTuple
 
-from etcdpilot.features.dashboard.changes import Happening, RecordedStatus, happened
+from etcdpilot.features.dashboard.noticed_changes import Happening, RecordedStatus, happened
 from etcdpilot.files.permissions import make_private_directory
 from etcdpilot.libs.durable_files import rename_durably
 from etcdpilot.model.errors import EtcdpilotError
-from etcdpilot.model.etcd.metrics import is_failure
+from etcdpilot.model.etcd.metric_table import is_failure
 from etcdpilot.model.json_values import from_json, to_json
 from etcdpilot.model.knowledge import Known
 from etcdpilot.model.units import briefly

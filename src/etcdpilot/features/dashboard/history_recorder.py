@@ -10,7 +10,6 @@ from copy import replace
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING
 
-from etcdpilot.features.dashboard.changes import Happening, RecordedStatus, status_to_record
 from etcdpilot.features.dashboard.history import (
     DAY,
     KEPT_SECONDS,
@@ -19,6 +18,7 @@ from etcdpilot.features.dashboard.history import (
     StoredHistory,
     readings_between,
 )
+from etcdpilot.features.dashboard.noticed_changes import Happening, RecordedStatus, status_to_record
 from etcdpilot.model.knowledge import Known
 from etcdpilot.workflows.live.sampler import MemberSample, TopSample, take_sample, timed_read
 

@@ -3,7 +3,7 @@
 import difflib
 import json
 
-from etcdpilot.console.results.values import read, value_lines
+from etcdpilot.console.results.key_value_output import read, value_lines
 from etcdpilot.features.dashboard.html import Html, tag
 from etcdpilot.libs.key_value import KeyValue
 from etcdpilot.libs.kubernetes import read_stored

@@ -11,8 +11,8 @@ from urllib.parse import quote, unquote_to_bytes, urlencode
 
 from msgspec import Struct, field
 
-from etcdpilot.features.dashboard.health import verdict
 from etcdpilot.features.dashboard.html import Content, Html, joined, tag
+from etcdpilot.features.dashboard.page_queries import KEPT_SECONDS, ReadTime
 from etcdpilot.features.dashboard.pieces import (
     NOTHING,
     SIGNS,
@@ -24,7 +24,7 @@ from etcdpilot.features.dashboard.pieces import (
     sign,
     when,
 )
-from etcdpilot.features.dashboard.questions import KEPT_SECONDS, ReadTime
+from etcdpilot.features.dashboard.verdict_wording import verdict
 from etcdpilot.model.errors import EtcdpilotError, SpecError
 
 if TYPE_CHECKING:

@@ -5,11 +5,10 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Any
 
 from etcdpilot.console.documents import member_document
-from etcdpilot.console.results.space import percent
+from etcdpilot.console.results.space_output import percent
 from etcdpilot.diagnosing.thresholds import LAGGING, SLOW_SYNC
 from etcdpilot.features.dashboard.actions import DashboardAction
 from etcdpilot.features.dashboard.charts import bar, shown_value
-from etcdpilot.features.dashboard.health import fullness, quota_of
 from etcdpilot.features.dashboard.history import MeasuredValues
 from etcdpilot.features.dashboard.html import Content, Html, joined, tag
 from etcdpilot.features.dashboard.layout import member_address, plan_address
@@ -25,6 +24,7 @@ from etcdpilot.features.dashboard.pieces import (
     table,
     whole,
 )
+from etcdpilot.features.dashboard.verdict_wording import fullness, quota_of
 from etcdpilot.model.units import size, time_text
 
 if TYPE_CHECKING:

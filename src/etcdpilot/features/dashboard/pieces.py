@@ -8,7 +8,7 @@ from collections.abc import Iterable, Iterator, Sequence
 from datetime import UTC, datetime
 from typing import TYPE_CHECKING
 
-from etcdpilot.console.findings.status import quorum_text
+from etcdpilot.console.findings.status_output import quorum_text
 from etcdpilot.features.dashboard.html import Content, Html, joined, tag
 from etcdpilot.model.advice import Advice, Remedy, rendered, set_apart, with_conditions
 from etcdpilot.model.errors import EtcdpilotError, SpecError

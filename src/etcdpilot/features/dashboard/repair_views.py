@@ -5,10 +5,10 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from etcdpilot.console.recovery.copy_table import USED, CopyRow, CopyTable
-from etcdpilot.console.recovery.restores import RESCUE_GAP
+from etcdpilot.console.recovery.restore_dialog import RESCUE_GAP
 from etcdpilot.diagnosing.cluster_state import CLUSTER
 from etcdpilot.features.dashboard.actions import DashboardAction
-from etcdpilot.features.dashboard.causes import data_causes_view
+from etcdpilot.features.dashboard.fault_causes import data_causes_view
 from etcdpilot.features.dashboard.html import Content, Html, joined, tag
 from etcdpilot.features.dashboard.layout import plan_address
 from etcdpilot.features.dashboard.pieces import (

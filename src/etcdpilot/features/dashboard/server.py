@@ -26,8 +26,7 @@ from starlette.routing import Route
 from uvicorn.protocols.http.h11_impl import H11Protocol
 
 from etcdpilot.console.documents import dump
-from etcdpilot.console.errors import unforeseen
-from etcdpilot.features.dashboard.access import SESSION_SECONDS, Logins, refusal
+from etcdpilot.console.error_output import unforeseen
 from etcdpilot.features.dashboard.actions import CANCEL_RESTORE, read_action
 from etcdpilot.features.dashboard.html import tag
 from etcdpilot.features.dashboard.layout import (
@@ -45,21 +44,30 @@ from etcdpilot.features.dashboard.layout import (
     plan_address,
     whole_page,
 )
-from etcdpilot.features.dashboard.pages.backup import backup_page
-from etcdpilot.features.dashboard.pages.backups import backups_page, save_backup
-from etcdpilot.features.dashboard.pages.certificates import certificates_page
-from etcdpilot.features.dashboard.pages.key import change_key, key_page
-from etcdpilot.features.dashboard.pages.keys import keys_page
-from etcdpilot.features.dashboard.pages.member import member_page
-from etcdpilot.features.dashboard.pages.members import members_page
-from etcdpilot.features.dashboard.pages.overview import clusters_page, overview_page
-from etcdpilot.features.dashboard.pages.plans import proposal_page, run_page
-from etcdpilot.features.dashboard.pages.repair import decline_question, repair_page, start_or_answer
-from etcdpilot.features.dashboard.pages.space import space_page
-from etcdpilot.features.dashboard.pages.timeline import history_document, plans_page, timeline_page
-from etcdpilot.features.dashboard.pages.undo import carry_out, undo_events_page, undo_page
+from etcdpilot.features.dashboard.logins_and_sessions import SESSION_SECONDS, Logins, refusal
+from etcdpilot.features.dashboard.page_plans import PlanForAction, Planner
+from etcdpilot.features.dashboard.pages.backup_page import backup_page
+from etcdpilot.features.dashboard.pages.backups_page import backups_page, save_backup
+from etcdpilot.features.dashboard.pages.certificates_page import certificates_page
+from etcdpilot.features.dashboard.pages.key_page import change_key, key_page
+from etcdpilot.features.dashboard.pages.keys_page import keys_page
+from etcdpilot.features.dashboard.pages.member_page import member_page
+from etcdpilot.features.dashboard.pages.members_page import members_page
+from etcdpilot.features.dashboard.pages.overview_page import clusters_page, overview_page
+from etcdpilot.features.dashboard.pages.plans_page import proposal_page, run_page
+from etcdpilot.features.dashboard.pages.repair_page import (
+    decline_question,
+    repair_page,
+    start_or_answer,
+)
+from etcdpilot.features.dashboard.pages.space_page import space_page
+from etcdpilot.features.dashboard.pages.timeline_page import (
+    history_document,
+    plans_page,
+    timeline_page,
+)
+from etcdpilot.features.dashboard.pages.undo_page import carry_out, undo_events_page, undo_page
 from etcdpilot.features.dashboard.pieces import error_view
-from etcdpilot.features.dashboard.proposals import PlanForAction, Planner
 from etcdpilot.libs.private_ports import user_of
 from etcdpilot.model.advice import Command, rendered
 from etcdpilot.model.errors import Refused, SpecError

@@ -26,7 +26,7 @@ if TYPE_CHECKING:
 
 def ways_back_from(run: RecordedRun, cluster: WatchedCluster) -> list[WayBack]:
     """Return the ways back from a run that has ended, and from the unfinished ones before it."""
-    from etcdpilot.console.recovery.undo_events import recorded_in
+    from etcdpilot.console.recovery.undo_event_output import recorded_in
 
     may_replace_data = Command.recorded(run.command).verb in (*RESTORES, "repair")
     if run.running or not (may_replace_data and cluster.is_managed and cluster.root):
@@ -51,15 +51,15 @@ def undo_with(*words: str) -> Command:
 @asynccontextmanager
 async def undoing(name: str, cluster: Cluster) -> AsyncIterator[Change]:
     """Yield the change of `undo NAME`. What the command says first becomes warnings of the plan."""
-    from etcdpilot.console.recovery.backup_stores import Finder
-    from etcdpilot.console.recovery.kept_copies import selected_copies
+    from etcdpilot.console.recovery.kept_copy_output import selected_copies
+    from etcdpilot.console.recovery.store_selection import Finder
     from etcdpilot.console.recovery.undo_choice import (
         compared_copy,
         copy_to_go_back_to,
         event_named,
         rivals_of,
     )
-    from etcdpilot.console.recovery.undo_events import history_with_file
+    from etcdpilot.console.recovery.undo_event_output import history_with_file
     from etcdpilot.files.scratch import scratch_folder
     from etcdpilot.workflows.backup.restore import SnapshotFile, restoring, terms_for
     from etcdpilot.workflows.backup.restore_plans import RestoreOptions

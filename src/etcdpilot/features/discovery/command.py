@@ -120,7 +120,7 @@ def new(
     key: str | None,
 ) -> None:
     """Create a token, and print the options for etcd."""
-    from etcdpilot.etcd.v2 import discovery as making
+    from etcdpilot.etcd.v2 import discovery_tokens
 
     asked = [each for each in (url, v2_keys, endpoints) if each]
     if len(asked) != 1:
@@ -130,12 +130,12 @@ def new(
         )
     end_if_dry(f"Would create a token for a cluster of {size}.")
     if url or v2_keys:
-        create = making.new_at_service if url else making.new_in_v2_keys
+        create = discovery_tokens.new_at_service if url else discovery_tokens.new_in_v2_keys
         made = asyncio.run(create(asked[0], size, cacert))
         call.print_result({"discovery": made}, clean(made))
     else:
         places = tuple(each.strip() for each in (endpoints or "").split(","))
-        token = asyncio.run(making.new_in_etcd(places, size, cacert, cert, key))
+        token = asyncio.run(discovery_tokens.new_in_etcd(places, size, cacert, cert, key))
         call.print_result(
             {"discovery_token": token, "discovery_endpoints": places},
             f"--discovery-token={token} --discovery-endpoints={','.join(places)}",

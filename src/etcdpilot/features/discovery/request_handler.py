@@ -10,7 +10,7 @@ from weakref import WeakValueDictionary
 
 from msgspec import Struct
 
-from etcdpilot.features.discovery.registry import (
+from etcdpilot.features.discovery.token_registry import (
     LARGEST_CLUSTER,
     LONGEST_VALUE,
     DiscoveryToken,

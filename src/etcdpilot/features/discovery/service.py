@@ -17,7 +17,6 @@ from msgspec import Struct
 
 from etcdpilot.etcd.transport.tls_context import readable
 from etcdpilot.etcd.transport.tls_files import read_client_files
-from etcdpilot.features.discovery.registry import Registry
 from etcdpilot.features.discovery.request_handler import (
     POLL_SECONDS,
     DiscoveryHandler,
@@ -25,6 +24,7 @@ from etcdpilot.features.discovery.request_handler import (
     DiscoveryResponse,
     text_answer,
 )
+from etcdpilot.features.discovery.token_registry import Registry
 from etcdpilot.model.addresses import bracketed
 from etcdpilot.model.errors import MissingExtra, SpecError
 

@@ -13,14 +13,14 @@ import click
 from msgspec import Struct
 
 from etcdpilot.console.groups import flag
-from etcdpilot.console.recovery.backup_stores import Finder
+from etcdpilot.console.recovery.store_selection import Finder
 from etcdpilot.console.selecting.cluster_selection import Callback
-from etcdpilot.console.selecting.completion import complete_backups
 from etcdpilot.console.selecting.endpoints import opened
 from etcdpilot.console.selecting.invocation import ENDPOINTS, FILE, OUTPUT, Invocation, shared
+from etcdpilot.console.selecting.tab_completion import complete_backups
 from etcdpilot.console.text import printable
 from etcdpilot.etcd.errors import Denied
-from etcdpilot.etcd.transport.permissions import KEY_PERMISSIONS
+from etcdpilot.etcd.transport.denials import KEY_PERMISSIONS
 from etcdpilot.model.advice import Command, Placeholder, Remedy
 from etcdpilot.model.errors import ClusterFailed, EtcdpilotError, SpecError
 from etcdpilot.observing.members.member_status import reconsider_avoided

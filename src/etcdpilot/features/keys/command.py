@@ -17,8 +17,8 @@ from msgspec.structs import asdict
 from etcdpilot.console import documents as document
 from etcdpilot.console.advice import say
 from etcdpilot.console.groups import Verbs, flag
-from etcdpilot.console.recovery.backup_stores import with_keys, with_store
-from etcdpilot.console.recovery.moments import IGNORE_HASH, at_option, one_moment
+from etcdpilot.console.recovery.moment_options import IGNORE_HASH, at_option, one_moment
+from etcdpilot.console.recovery.store_selection import with_keys, with_store
 from etcdpilot.console.selecting.invocation import DRY_RUN, Invocation
 from etcdpilot.console.text import columns, printable
 from etcdpilot.features.keys.arguments import PREFIX, SECRETS, KeyCluster, of_cluster, only, surplus
@@ -255,8 +255,8 @@ def ls(where: KeyCluster, names: tuple[str, ...], depth: int, sizes: bool) -> No
 
 
 async def show_sizes(where: KeyCluster) -> None:
-    from etcdpilot.console.results.space import PREFIX_COLUMNS, prefix_document, prefix_rows
-    from etcdpilot.observing.keys.contents import scan
+    from etcdpilot.console.results.space_output import PREFIX_COLUMNS, prefix_document, prefix_rows
+    from etcdpilot.observing.keys.key_scan import scan
 
     async with where.client() as client:
         contents = await scan(client, only_sizes=True)
@@ -403,7 +403,7 @@ def flannel(where: KeyCluster, source: Path, prefix: str) -> None:
 
 
 async def put_network(where: KeyCluster, key: str, raw: bytes) -> tuple[int, bool]:
-    from etcdpilot.etcd.v2.v2_api import put_v2
+    from etcdpilot.etcd.v2.v2_client import put_v2
     from etcdpilot.workflows.keys.writes import put as write
 
     async with where.connection() as connection:

@@ -13,8 +13,8 @@ import click
 
 from etcdpilot.console import documents as document
 from etcdpilot.console.groups import flag
-from etcdpilot.console.recovery.backup_stores import with_keys, with_store
-from etcdpilot.console.recovery.moments import IGNORE_HASH, at_option, one_moment
+from etcdpilot.console.recovery.moment_options import IGNORE_HASH, at_option, one_moment
+from etcdpilot.console.recovery.store_selection import with_keys, with_store
 from etcdpilot.features.keys.arguments import BACKUP, KeyCluster, of_cluster, only
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import SpecError
@@ -54,7 +54,7 @@ def export(
         if revision or at:
             option = "--revision" if revision else "--at"
             raise click.UsageError(f"The v2 API keeps no older revisions. Leave out {option}.")
-        from etcdpilot.features.keys.v2_keys import v2_lines
+        from etcdpilot.features.keys.v2_export_import import v2_lines
 
         asyncio.run(print_export(v2_lines(where, prefix, backup)))
     elif backup is None and at is None and not revision:
@@ -125,7 +125,7 @@ async def show_diff(where: KeyCluster, before: str, after: str) -> bool:
     from etcdpilot.features.keys import views
     from etcdpilot.features.keys.export_files import is_export, pairs_of
     from etcdpilot.features.keys.queries import pairs_below
-    from etcdpilot.workflows.keys.undo import DifferenceKind, differences
+    from etcdpilot.workflows.keys.undo_writes import DifferenceKind, differences
 
     counts = dict.fromkeys(DifferenceKind, 0)
     async with where.client() as client:

@@ -60,7 +60,7 @@ def import_(where: KeyCluster, source: str, api: str, **options: bool) -> None:
             count = asyncio.run(count_keys(file, on_purpose))
             raise DryRunEnded(f"Would write up to {plural(count, 'key')}.")
         if api == "v2":
-            from etcdpilot.features.keys.v2_keys import import_to_v2
+            from etcdpilot.features.keys.v2_export_import import import_to_v2
 
             done = asyncio.run(import_to_v2(where, file, on_purpose, only_missing=only_missing))
         else:

@@ -13,8 +13,8 @@ from msgspec import Struct
 
 from etcdpilot.backups.lineage import Lineage, request_running_cluster
 from etcdpilot.console.advice import warn
-from etcdpilot.console.recovery.backup_stores import opened_snapshot
-from etcdpilot.console.recovery.moments import chains_of, snapshot_or_moment
+from etcdpilot.console.recovery.moment_options import chains_of, snapshot_or_moment
+from etcdpilot.console.recovery.store_selection import opened_snapshot
 from etcdpilot.console.selecting.cluster_selection import NoClusterFile, find_file
 from etcdpilot.console.text import clean
 from etcdpilot.etcd.errors import Compacted, Unavailable
@@ -72,7 +72,7 @@ class PastState(Struct, frozen=True):
 
     @asynccontextmanager
     async def database(self) -> AsyncIterator[BoltFile]:
-        from etcdpilot.backups.stream.moments import NotRecorded
+        from etcdpilot.backups.stream.recorded_moments import NotRecorded
 
         if self.moment is not None and self.where.call.external.is_named:
             raise SpecError(

@@ -21,7 +21,7 @@ if TYPE_CHECKING:
     from etcdpilot.etcd import etcd_pb2 as pb
     from etcdpilot.etcd.client import CoreClient
     from etcdpilot.features.keys.arguments import KeyCluster
-    from etcdpilot.features.keys.tree import Branch
+    from etcdpilot.features.keys.key_size_tree import Branch
 
 LEASES_AT_ONCE = 64
 
@@ -87,7 +87,7 @@ async def each_of[Item](items: Iterable[Item]) -> AsyncIterator[Item]:
 
 async def tree(client: CoreClient, prefix: bytes, depth: int) -> Branch:
     """Counts and sizes below a prefix, `depth` parts deep."""
-    from etcdpilot.features.keys.tree import Branch, parts_of
+    from etcdpilot.features.keys.key_size_tree import Branch, parts_of
     from etcdpilot.observing.probes import snapshot_keys
 
     first = await client.kv.range(prefix, prefix=True, limit=FIRST_PAGE)

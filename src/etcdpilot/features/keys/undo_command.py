@@ -15,9 +15,9 @@ from etcdpilot.console import documents
 from etcdpilot.console.advice import say
 from etcdpilot.console.conventions import TIMED_OUT
 from etcdpilot.console.groups import SPARES_KUBERNETES, flag
-from etcdpilot.console.recovery.backup_stores import key_options, with_keys, with_store
-from etcdpilot.console.recovery.moments import IGNORE_HASH, at_option, one_moment
-from etcdpilot.console.selecting.options import TOOLS_FOR_COPIES
+from etcdpilot.console.recovery.moment_options import IGNORE_HASH, at_option, one_moment
+from etcdpilot.console.recovery.store_selection import key_options, with_keys, with_store
+from etcdpilot.console.selecting.shared_options import TOOLS_FOR_COPIES
 from etcdpilot.console.text import printable
 from etcdpilot.features.keys.arguments import BACKUP, KeyCluster, of_cluster, only
 from etcdpilot.model.advice import Command, Remedy
@@ -29,7 +29,7 @@ from etcdpilot.model.units import plural
 if TYPE_CHECKING:
     from etcdpilot.etcd.client import CoreClient
     from etcdpilot.features.keys.past import PastState
-    from etcdpilot.workflows.keys.undo import KeyUndo, UndoPlan
+    from etcdpilot.workflows.keys.undo_writes import KeyUndo, UndoPlan
 
 MOST_SHOWN = 50
 EFFECTS = {"added": "to bring back", "changed": "to change back", "removed": "to delete"}
@@ -103,7 +103,7 @@ async def carry_out(
     from etcdpilot.console.changing.dialog import confirm, wait_for_answer
     from etcdpilot.features.keys import views
     from etcdpilot.features.keys.undo_copies import keep_replaced
-    from etcdpilot.workflows.keys.undo import KeyUndo
+    from etcdpilot.workflows.keys.undo_writes import KeyUndo
 
     call, is_agreed, saved = past.where.call, False, None
 
@@ -186,7 +186,7 @@ async def planned(
     from etcdpilot.features.keys.past import keys_then
     from etcdpilot.features.keys.queries import KeySelection
     from etcdpilot.features.keys.undo_copies import plan_way_back
-    from etcdpilot.workflows.keys.undo import plan_undo
+    from etcdpilot.workflows.keys.undo_writes import plan_undo
 
     if past.backup and past.backup.endswith(ENDING):
         if revision:
@@ -201,7 +201,7 @@ async def planned(
 
 def plan_lines(plan: UndoPlan, most: int | None) -> list[str]:
     from etcdpilot.features.keys.views import difference_text
-    from etcdpilot.workflows.keys.undo import LEASED
+    from etcdpilot.workflows.keys.undo_writes import LEASED
 
     differences = [each.difference for each in plan.reversals]
     counts = Counter(each.change.value for each in differences)

@@ -18,7 +18,7 @@ from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.code_names import WOULD_LOSE_WRITES
 from etcdpilot.model.errors import EtcdpilotError, Refused
 from etcdpilot.state.directory import root_without_file
-from etcdpilot.workflows.keys.undo import UndoPlan, plan_undo
+from etcdpilot.workflows.keys.undo_writes import UndoPlan, plan_undo
 
 NOT_SAVED = "The present keys cannot be saved, so the way back ends with etcd's next compaction."
 

@@ -14,7 +14,7 @@ from typing import TYPE_CHECKING, Any
 import click
 
 from etcdpilot.console.documents import fields_of
-from etcdpilot.console.results.values import HIDDEN, read, value_lines
+from etcdpilot.console.results.key_value_output import HIDDEN, read, value_lines
 from etcdpilot.console.text import printable, terminal_width
 from etcdpilot.libs.key_value import KeyValue
 from etcdpilot.libs.kubernetes import KubernetesObject
@@ -23,9 +23,9 @@ from etcdpilot.model.sentences import text_or_none
 from etcdpilot.model.units import plural, size
 
 if TYPE_CHECKING:
+    from etcdpilot.features.keys.key_size_tree import Branch
     from etcdpilot.features.keys.queries import CompactedGap
-    from etcdpilot.features.keys.tree import Branch
-    from etcdpilot.workflows.keys.undo import DifferenceKind, KeyDifference
+    from etcdpilot.workflows.keys.undo_writes import DifferenceKind, KeyDifference
     from etcdpilot.workflows.keys.writes import Imported
 
 LONGEST_LINE = 160

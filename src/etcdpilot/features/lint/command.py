@@ -20,7 +20,7 @@ from etcdpilot.files.atomic_writes import write_again
 from etcdpilot.files.user_files import as_text, read_bytes
 from etcdpilot.libs.saved_text import changed_lines, saved_like
 from etcdpilot.libs.systemd_files import ServiceUnit
-from etcdpilot.lint.starts import read
+from etcdpilot.lint.etcd_starts import read
 from etcdpilot.lint.texts import Document
 from etcdpilot.lint.unparsed_lines import Unchecked
 from etcdpilot.model.advice import UNSELECTED
@@ -30,7 +30,7 @@ from etcdpilot.model.inputs import LINTED_FILE
 from etcdpilot.model.units import plural
 
 if TYPE_CHECKING:
-    from etcdpilot.lint.releases import Releases
+    from etcdpilot.lint.checked_releases import Releases
     from etcdpilot.lint.texts import LintFinding
 
 PATIENCE = 10.0  # seconds, and as many more for every 200,000 characters
@@ -57,8 +57,8 @@ def lint(call: Invocation, files: tuple[str, ...], release: str | None, fix: boo
     parts. `-` reads standard input. Exits with 1 if something was found, and otherwise with 2 if
     etcd gets options from something that was not read.
     """
+    from etcdpilot.lint.etcd_starts import read
     from etcdpilot.lint.linter import UnsafeCorrection, correct_texts, findings_in
-    from etcdpilot.lint.starts import read
     from etcdpilot.lint.unparsed_lines import unchecked, without_etcd
 
     releases, fix = wanted_releases(release), fix and not call.dry_run
@@ -135,7 +135,7 @@ def at_most(seconds: float) -> Iterator[None]:
 
 def wanted_releases(text: str | None) -> Releases:
     """The release that was named, or one of every line. `3.5` means its newest one."""
-    from etcdpilot.lint.releases import EVERY_LINE
+    from etcdpilot.lint.checked_releases import EVERY_LINE
     from etcdpilot.model.etcd.releases import completed
     from etcdpilot.model.etcd.versions import Version
 

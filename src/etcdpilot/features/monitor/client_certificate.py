@@ -9,13 +9,13 @@ from pathlib import Path
 from etcdpilot.features.monitor.scrape_config import ClientFiles
 from etcdpilot.files.atomic_writes import Owner, find_owner
 from etcdpilot.model.advice import Advice, Command, Placeholder, Remedy
-from etcdpilot.observing.certificates.client_files import look_at_client
+from etcdpilot.observing.certificates.issued_client_files import look_at_client
 from etcdpilot.pki.client_options import ClientOptions
-from etcdpilot.state.clients import issued_clients, issued_to
 from etcdpilot.state.directory import StateFolder
+from etcdpilot.state.issued_certificates import issued_clients, issued_to
 from etcdpilot.workflows.context.cluster import Cluster
 from etcdpilot.workflows.context.timer_folders import PROMETHEUS_HOME
-from etcdpilot.workflows.pki.certificates import issue_client
+from etcdpilot.workflows.pki.certificate_commands import issue_client
 
 NAME = "prometheus"  # of the certificate, and of the user that Debian's package creates
 

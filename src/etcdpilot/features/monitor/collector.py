@@ -16,16 +16,16 @@ from datetime import UTC, datetime, timedelta
 from msgspec import Struct
 
 from etcdpilot.backups.verification import backups
-from etcdpilot.console.recovery.backup_stores import find_where
+from etcdpilot.console.recovery.store_selection import find_where
 from etcdpilot.console.selecting.cluster_selection import selected_again
 from etcdpilot.console.selecting.endpoints import choose_cluster, opened
 from etcdpilot.console.selecting.invocation import Invocation
 from etcdpilot.console.text import clean
 from etcdpilot.diagnosing import rules
 from etcdpilot.diagnosing.cluster_state import statuses_of
-from etcdpilot.diagnosing.database.data import quota_of
+from etcdpilot.diagnosing.database.data_rules import quota_of
 from etcdpilot.diagnosing.database.forecast import forecast_from
-from etcdpilot.features.monitor.metrics import ClusterLook, KnownBackups, KnownTimer
+from etcdpilot.features.monitor.exported_metrics import ClusterLook, KnownBackups, KnownTimer
 from etcdpilot.model.code_names import DIFFERENT_DATA
 from etcdpilot.model.errors import EtcdpilotError
 from etcdpilot.model.etcd.comparison import Effort, comparable
@@ -36,12 +36,12 @@ from etcdpilot.model.reports.diagnosis import Diagnosis
 from etcdpilot.model.reports.histories import digests_in
 from etcdpilot.model.reports.maintenance import ProblemList
 from etcdpilot.state.records import LAST_BACKUP
-from etcdpilot.state.upkeep import record_size
+from etcdpilot.state.upkeep_notes import record_size
 from etcdpilot.workflows.context.cluster import Cluster
 from etcdpilot.workflows.context.cluster_context import ClusterContext
 from etcdpilot.workflows.doctor.diagnose import diagnose
-from etcdpilot.workflows.doctor.timers import watched_timer
-from etcdpilot.workflows.pki import certificates
+from etcdpilot.workflows.doctor.timer_probes import watched_timer
+from etcdpilot.workflows.pki import certificate_commands
 from etcdpilot.workflows.upkeep.current_problems import current_problems
 
 HOSTS_EVERY, HOURLY = timedelta(minutes=10), timedelta(hours=1)
@@ -131,7 +131,7 @@ class RepeatedLook:
         now, has_file = found.evidence.now, self.chosen.has_file
 
         async def rows() -> tuple[CertificateRow, ...]:
-            return (await certificates.report(context)).rows
+            return (await certificate_commands.report(context)).rows
 
         await self._certificates.renew(now, rows)
         await self._backups.renew(now, lambda: known_backups(context, self._file, has_file))

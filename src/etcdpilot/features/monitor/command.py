@@ -111,7 +111,7 @@ def rules(call: Invocation, without_export: bool) -> None:
     """Print alert rules for Prometheus.
 
     They have the thresholds of `doctor`. Each alert names the command that helps."""
-    from etcdpilot.features.monitor.rules import rules_document
+    from etcdpilot.features.monitor.alert_rules import rules_document
     from etcdpilot.features.monitor.scrape_config import as_yaml
 
     _, cluster = monitored_cluster(call)
@@ -208,7 +208,7 @@ def files_for(
     access = chosen.access
     if access is None:
         from etcdpilot.features.monitor.client_certificate import access_warning, client_files
-        from etcdpilot.workflows.doctor.timers import renewal_warning
+        from etcdpilot.workflows.doctor.timer_probes import renewal_warning
 
         files = client_files(chosen, certificates, owner, in_place=in_place)
         if warning := access_warning(chosen, files):

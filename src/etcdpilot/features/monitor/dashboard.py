@@ -9,7 +9,15 @@ from typing import Any
 from msgspec import Struct
 
 from etcdpilot.diagnosing import thresholds
-from etcdpilot.features.monitor.rules import COMMIT, FSYNC, QUOTA, ROUND_TRIP, SIZE, USED, Series
+from etcdpilot.features.monitor.alert_rules import (
+    COMMIT,
+    FSYNC,
+    QUOTA,
+    ROUND_TRIP,
+    SIZE,
+    USED,
+    Series,
+)
 from etcdpilot.features.monitor.scrape_config import MonitoredCluster
 from etcdpilot.model.advice import Command
 from etcdpilot.model.state.member_state import majority

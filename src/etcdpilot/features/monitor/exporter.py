@@ -22,7 +22,7 @@ from prometheus_client.registry import Collector
 from etcdpilot.console.selecting.cluster_selection import selected_again
 from etcdpilot.console.selecting.endpoints import opened
 from etcdpilot.features.monitor.collector import RepeatedLook, warn
-from etcdpilot.features.monitor.metrics import ClusterLook, metrics_of
+from etcdpilot.features.monitor.exported_metrics import ClusterLook, metrics_of
 from etcdpilot.features.monitor.scrape_config import (
     TARGETS_PATH,
     TARGETS_SECONDS,

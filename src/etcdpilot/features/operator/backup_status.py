@@ -9,8 +9,8 @@ from etcdpilot.features.operator.conditions import LONGEST, Document, ResourceCo
 from etcdpilot.features.operator.status_writer import ResourceReport
 from etcdpilot.libs.snapshot.values import Manifest
 from etcdpilot.model.errors import EtcdpilotError
+from etcdpilot.model.reports.recording_notes import SILENT_AFTER, Recording
 from etcdpilot.model.reports.status import Status
-from etcdpilot.model.reports.stream import SILENT_AFTER, Recording
 from etcdpilot.state.directory import StateFolder
 from etcdpilot.state.records import BACKUP_SIGNING, LAST_BACKUP
 from etcdpilot.workflows.context.backup_stores import store_of

@@ -11,7 +11,7 @@ from typing import Any
 from msgspec import Struct
 
 from etcdpilot.clusterfile.resource import section
-from etcdpilot.diagnosing.summary.member_blocks import member_blocks
+from etcdpilot.diagnosing.summary.evidence_blocks import member_blocks
 from etcdpilot.features.operator.approval import Approval, ApprovalState
 from etcdpilot.features.operator.requests import KubectlSurface
 from etcdpilot.model.advice import Advice, Command, Remedy, rendered

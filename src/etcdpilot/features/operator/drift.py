@@ -18,7 +18,7 @@ from etcdpilot.features.operator.status_writer import ResourceReport
 from etcdpilot.kube.client import address_of
 from etcdpilot.kube.interface import SERVICE, KubeConflict, KubeForbidden, KubeObject
 from etcdpilot.kube.objects import annotations_of, part
-from etcdpilot.model.state.drift import REVERT, WRITTEN_ANNOTATION, Drift
+from etcdpilot.model.state.edited_objects import REVERT, WRITTEN_ANNOTATION, Drift
 from etcdpilot.state.directory import StateFolder
 from etcdpilot.workflows.context.cluster import Cluster
 from etcdpilot.workflows.context.resources import is_paused

@@ -4,7 +4,7 @@ import asyncio
 from collections.abc import Sequence
 from datetime import UTC, datetime
 
-from etcdpilot.backups.stream.moments import NewestData
+from etcdpilot.backups.stream.recorded_moments import NewestData
 from etcdpilot.drivers.pod_claims import ASIDE_ANNOTATION, Claim
 from etcdpilot.features.operator.status_writer import ResourceReport
 from etcdpilot.kube.interface import CLAIM, POD

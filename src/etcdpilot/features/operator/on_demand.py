@@ -10,7 +10,7 @@ from datetime import UTC, datetime
 from functools import partial
 
 from etcdpilot.backups.verification import judge
-from etcdpilot.console.errors import unforeseen
+from etcdpilot.console.error_output import unforeseen
 from etcdpilot.features.operator.backup_status import write_backup_list
 from etcdpilot.features.operator.conditions import StatusProblem, for_reader, timestamp
 from etcdpilot.features.operator.setback import Setback

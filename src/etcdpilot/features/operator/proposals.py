@@ -61,7 +61,7 @@ from etcdpilot.model.state.operations import OperationKind
 from etcdpilot.model.state.restore_record import Restore
 from etcdpilot.state.directory import StateFolder
 from etcdpilot.state.restores import begun, under_way, unfinished
-from etcdpilot.state.upkeep import drop_proposal
+from etcdpilot.state.upkeep_notes import drop_proposal
 from etcdpilot.workflows.backup.recovery import QuorumRecovery, recover_quorum
 from etcdpilot.workflows.backup.restore import SnapshotRestore
 from etcdpilot.workflows.backup.restore_plans import RestoreOptions
@@ -70,8 +70,8 @@ from etcdpilot.workflows.change.execute import execute
 from etcdpilot.workflows.context.cluster import Cluster
 from etcdpilot.workflows.context.cluster_context import ClusterContext
 from etcdpilot.workflows.context.resources import is_paused
-from etcdpilot.workflows.members.destroy import destroy
-from etcdpilot.workflows.members.membership import NO_MEMBER
+from etcdpilot.workflows.members.cluster_removal import destroy
+from etcdpilot.workflows.members.member_edits import NO_MEMBER
 from etcdpilot.workflows.upkeep.unattended import Proposed, change_for
 
 WAITING, RUNNING = ApprovalState.WAITING, ApprovalState.RUNNING

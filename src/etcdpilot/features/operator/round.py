@@ -16,7 +16,7 @@ from math import inf
 from pathlib import Path
 
 from etcdpilot.clusterfile.resource import revision_of
-from etcdpilot.console.errors import unforeseen
+from etcdpilot.console.error_output import unforeseen
 from etcdpilot.features.operator import backup_status, conditions, on_demand, proposals, upkeep
 from etcdpilot.features.operator.agenda import RoundOrder, RoundResult
 from etcdpilot.features.operator.approval import Approval, ApprovalState, approval_in
@@ -54,18 +54,18 @@ from etcdpilot.model.reports.survivors import RECOVER_QUORUM
 from etcdpilot.model.spec.pods import CLUSTER_LABEL
 from etcdpilot.model.spec.resources import APPROVE, PAUSED, REQUEST, ResourceName
 from etcdpilot.model.steps.steps import StartMembers
-from etcdpilot.planning.checks.ownership import lost_state_refusal
+from etcdpilot.planning.checks.ownership_checks import lost_state_refusal
 from etcdpilot.planning.repair.policy import proposes_rebuild
 from etcdpilot.state.directory import StateFolder
 from etcdpilot.state.records import RETENTION, ROLLOUT
 from etcdpilot.state.restores import begun
-from etcdpilot.state.upkeep import read_proposals
+from etcdpilot.state.upkeep_notes import read_proposals
 from etcdpilot.workflows.change.answers import status_of_cluster
 from etcdpilot.workflows.change.applied_retention import cuts_of
 from etcdpilot.workflows.change.execute import execute
 from etcdpilot.workflows.change.final_checks import require_complete
 from etcdpilot.workflows.change.plan_loop import plan_if_allowed, require_no_refusals
-from etcdpilot.workflows.commands import changes
+from etcdpilot.workflows.commands import command_changes
 from etcdpilot.workflows.context.cluster import Cluster
 from etcdpilot.workflows.context.resources import ETCD_CLUSTER, cluster_in_force, is_paused
 from etcdpilot.workflows.repair.advice import advised_status
@@ -381,7 +381,7 @@ class Round:
     async def match_spec(self) -> None:
         """Most rounds only look, and leave the lock to the command line."""
         cluster, status = self.cluster, self.report.status
-        change = changes.apply()
+        change = command_changes.apply()
         spec = status["validSpec"]
         is_in_force = not self.invalid or status.get("runningSpec", spec) == spec
         applied = {"setback": None, "triedInOutage": None}
@@ -417,7 +417,7 @@ class Round:
 
     async def regain_quorum(self) -> None:
         """Start stopped members as they were, or `apply` would try a new spec on all at once."""
-        cluster, status, up = self.cluster, self.report.status, changes.up()
+        cluster, status, up = self.cluster, self.report.status, command_changes.up()
         is_untried = status.get("runningSpec") not in (None, status["validSpec"])
         if is_untried and self.state.read(ROLLOUT) is None:
             with suppress(EtcdpilotError):  # the new spec may be the cure
@@ -435,7 +435,7 @@ class Round:
         waits = self.report.status.get("appliedGeneration", valid) != valid and not self.changed
         if can_start and (is_refused or waits):
             self.changed, self.status, dialog = True, None, StatusDialog(self.report)
-            await execute(self.cluster, changes.up(), dialog)
+            await execute(self.cluster, command_changes.up(), dialog)
 
     async def maintain(self) -> None:
         is_sick = self.status is None or not self.status.healthy or bool(self.problems)

@@ -7,8 +7,8 @@ from copy import replace
 from msgspec import Struct
 
 from etcdpilot.backups.lineage import ANOTHER_CLUSTER, REQUESTED
-from etcdpilot.backups.stream.moments import NewestData, locate
 from etcdpilot.backups.stream.point_in_time import rebuilt
+from etcdpilot.backups.stream.recorded_moments import NewestData, locate
 from etcdpilot.backups.verification import snapshot_named
 from etcdpilot.features.operator.conditions import timestamp
 from etcdpilot.features.operator.requests import KEPT_CLAIM, RESTORE, OperatorRequest

@@ -23,7 +23,7 @@ from etcdpilot.model.reports.maintenance import (
 from etcdpilot.model.spec.cluster import ClusterSpec
 from etcdpilot.model.spec.resources import ACCEPT, ResourceName
 from etcdpilot.state.directory import StateFolder
-from etcdpilot.state.upkeep import ACCEPTED
+from etcdpilot.state.upkeep_notes import ACCEPTED
 from etcdpilot.workflows.context.cluster import Cluster
 
 AFTER_NAME = " — "

@@ -5,7 +5,7 @@ from dataclasses import dataclass
 from datetime import UTC, datetime, timedelta
 from math import inf
 
-from etcdpilot.console.errors import unforeseen
+from etcdpilot.console.error_output import unforeseen
 from etcdpilot.features.operator.approval import digest_of
 from etcdpilot.features.operator.backup_status import write_backup_list
 from etcdpilot.features.operator.conditions import for_reader
@@ -23,19 +23,19 @@ from etcdpilot.model.reports.maintenance import (
 from etcdpilot.model.reports.status import Status
 from etcdpilot.model.spec.backups import interval_of
 from etcdpilot.model.spec.cluster import ClusterSpec
-from etcdpilot.planning.commands.maintenance import (
+from etcdpilot.planning.commands.maintenance_tasks import (
     default_schedule,
     due_tasks,
     intervals,
     next_time,
 )
 from etcdpilot.state.directory import StateFolder
-from etcdpilot.state.upkeep import HISTORY, TASKS
+from etcdpilot.state.upkeep_notes import HISTORY, TASKS
 from etcdpilot.workflows.change.execute import execute
 from etcdpilot.workflows.change.interface import Change, ChangeOutcome, Dialog
 from etcdpilot.workflows.context.cluster import Cluster
 from etcdpilot.workflows.doctor.diagnose import diagnose
-from etcdpilot.workflows.upkeep.maintenance import run_alone
+from etcdpilot.workflows.upkeep.maintenance_run import run_alone
 from etcdpilot.workflows.upkeep.unattended import MaintainedCluster
 
 NEED_A_STORE = (Task.BACKUP, Task.TEST_RESTORE)

@@ -28,7 +28,7 @@ from msgspec.structs import asdict
 from etcdpilot.etcd.transport.probe_deadlines import SCALE_VARIABLE
 from etcdpilot.features.operator.agenda import RoundOrder, RoundResult
 from etcdpilot.files.permissions import SAFE
-from etcdpilot.model.spec.watch import WATCH_VARIABLE
+from etcdpilot.model.spec.rollout_watch_time import WATCH_VARIABLE
 
 # A spec must not get at the operator's own credentials, such as AWS_… or ETCDPILOT_PASSWORD.
 NOT_INHERITED = ("AWS_", "AZURE_", "GOOGLE_", "ETCD")

@@ -151,7 +151,7 @@ async def until_members_change(found: Watching, screen: Live, over: asyncio.Even
     from rich.console import Group
     from rich.text import Text
 
-    from etcdpilot.features.top.screen import FAINT, frame
+    from etcdpilot.features.top.top_screen import FAINT, frame
 
     known = await found.member_ids()
     for number in count(1):
@@ -193,7 +193,7 @@ def keys(over: asyncio.Event) -> Iterator[None]:
 
 def print_once(view: TopScreen, *, as_json: bool) -> None:
     from etcdpilot.console.documents import dump
-    from etcdpilot.features.top.screen import frame
+    from etcdpilot.features.top.top_screen import frame
 
     if as_json:
         click.echo(dump(document_of(view)))

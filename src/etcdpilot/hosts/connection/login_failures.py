@@ -8,7 +8,8 @@ from textwrap import shorten
 
 import asyncssh
 
-from etcdpilot.hosts.connection.login import (
+from etcdpilot.hosts.connection.ssh_config import UnreadableSshConfig
+from etcdpilot.hosts.connection.ssh_login import (
     CONNECT_SECONDS,
     PASSPHRASE,
     KeyChanged,
@@ -16,7 +17,6 @@ from etcdpilot.hosts.connection.login import (
     OnlyKnownKeys,
     SshLogin,
 )
-from etcdpilot.hosts.connection.ssh_config import UnreadableSshConfig
 from etcdpilot.model.advice import Advice, Command, Remedy, mention
 from etcdpilot.model.errors import HostFailed
 from etcdpilot.model.state.locks import printable

@@ -16,8 +16,8 @@ import asyncssh
 
 from etcdpilot.hosts.concurrency import cancel_all
 from etcdpilot.hosts.connection import login_failures
-from etcdpilot.hosts.connection.login import SshLogin
 from etcdpilot.hosts.connection.login_failures import NoRootShell
+from etcdpilot.hosts.connection.ssh_login import SshLogin
 from etcdpilot.hosts.connection.sudo_password import SudoPassword, password_for
 from etcdpilot.hosts.scripts.shell_words import command, line
 

@@ -12,7 +12,6 @@ from functools import partial
 import asyncssh
 from msgspec import Struct
 
-from etcdpilot.hosts.connection.login import SshLogin, log_in
 from etcdpilot.hosts.connection.login_failures import REACHING, NoRootShell, quoted, unreachable
 from etcdpilot.hosts.connection.root_shell import (
     STATUS_DIGITS,
@@ -21,7 +20,8 @@ from etcdpilot.hosts.connection.root_shell import (
     RootShells,
     script_lines,
 )
-from etcdpilot.hosts.lock import CHECK, LOST, NO_CHECK, HostLock
+from etcdpilot.hosts.connection.ssh_login import SshLogin, log_in
+from etcdpilot.hosts.lock_on_host import CHECK, LOST, NO_CHECK, HostLock
 from etcdpilot.hosts.scripts.old_systems import portable
 from etcdpilot.libs.request_log import traced
 from etcdpilot.model.advice import Advice

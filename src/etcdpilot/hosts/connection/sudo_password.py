@@ -23,8 +23,8 @@ from etcdpilot.files.environment import IS_TIMER, SUDO_PASSWORD, SUDO_PASSWORD_F
 from etcdpilot.files.permissions import make_directory, require_private
 from etcdpilot.files.user_files import is_stream, read_secret
 from etcdpilot.hosts.connection import login_failures
-from etcdpilot.hosts.connection.login import SshLogin
 from etcdpilot.hosts.connection.login_failures import NoRootShell
+from etcdpilot.hosts.connection.ssh_login import SshLogin
 from etcdpilot.libs.prompts import begin_shared_question
 from etcdpilot.model.advice import Advice, Command, Remedy
 from etcdpilot.model.errors import SpecError

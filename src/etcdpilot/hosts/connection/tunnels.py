@@ -14,7 +14,7 @@ from etcdpilot.hosts.concurrency import cancel_all
 from etcdpilot.hosts.connection.shell import Shell
 from etcdpilot.libs.private_ports import private_server
 from etcdpilot.model.errors import HostFailed
-from etcdpilot.model.reports.client_paths import NO_FORWARDING
+from etcdpilot.model.reports.client_path_results import NO_FORWARDING
 from etcdpilot.model.state.locks import printable
 
 PIECE = 1 << 16

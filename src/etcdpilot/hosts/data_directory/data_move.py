@@ -1,7 +1,7 @@
 """Moves the data of a stopped member to another path of its host. If that is on another disk, the
 data is copied, and the original is renamed."""
 
-from etcdpilot.hosts.scripts.write import GO_TO, LABEL, MAKE_USER
+from etcdpilot.hosts.scripts.write_files import GO_TO, LABEL, MAKE_USER
 
 # $1 the old directory, $2 the new one. Fails if the new one is on another disk that is too small.
 # Copies that an interrupted run has left there are replaced.

@@ -1,7 +1,7 @@
 """Copies the database and the WAL that a process has open, because they were deleted."""
 
 from etcdpilot.hosts.scripts.failed_start_scripts import RunScript
-from etcdpilot.hosts.scripts.write import STAYS
+from etcdpilot.hosts.scripts.write_files import STAYS
 from etcdpilot.model.advice import Act, Command, Remedy, instruct
 from etcdpilot.model.errors import HostFailed
 

@@ -12,7 +12,7 @@ from msgspec import Struct
 from etcdpilot.hosts.data_directory.member_data import APPEND, PLACES, SEAL, bundled
 from etcdpilot.hosts.data_directory.new_files import new_files
 from etcdpilot.hosts.scripts.failed_start_scripts import RunScript
-from etcdpilot.hosts.scripts.write import BESIDE, LABEL, MAKE_USER
+from etcdpilot.hosts.scripts.write_files import BESIDE, LABEL, MAKE_USER
 from etcdpilot.model.reports.disk_room import NEW_WAL, SEGMENT
 from etcdpilot.model.reports.progress import REPORT_EVERY, DownloadProgress, reported
 from etcdpilot.model.staged_data import NewMemberData

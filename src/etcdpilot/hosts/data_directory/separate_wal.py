@@ -5,7 +5,7 @@ and the last to arrive. etcd creates the directory beside its place, deletes wha
 renames it. So it must be able to write to the directory above, and nothing is kept inside.
 """
 
-from etcdpilot.hosts.scripts.write import BESIDE, GO_TO, MAKE_USER
+from etcdpilot.hosts.scripts.write_files import BESIDE, GO_TO, MAKE_USER
 
 MAKE_PARENT = r"""
 make_parent() {

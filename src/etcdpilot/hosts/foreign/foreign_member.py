@@ -27,7 +27,7 @@ from etcdpilot.hosts.foreign.supervisord import (
     has_pending_edit,
     with_status,
 )
-from etcdpilot.hosts.scripts.inventory import KILL_LEADERLESS, KILL_SUSPENDED
+from etcdpilot.hosts.scripts.etcd_search import KILL_LEADERLESS, KILL_SUSPENDED
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.corrections import MemberCorrection
 from etcdpilot.model.edits import (

@@ -17,7 +17,7 @@ from concurrent.futures import Future
 from typing import Any
 
 from etcdpilot.files.scripts import script_beside
-from etcdpilot.hosts.connection.login import SSH_PORT, SshLogin
+from etcdpilot.hosts.connection.ssh_login import SSH_PORT, SshLogin
 from etcdpilot.hosts.foreign.this_machine import ANCESTORS, LARGEST, PROCESS_NAMES, UNITS, VARIABLES
 from etcdpilot.hosts.scripts.script_output import UNLESS_KILLED
 from etcdpilot.hosts.ssh import LOOK_SECONDS, SshHost

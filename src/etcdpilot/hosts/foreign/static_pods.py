@@ -18,10 +18,10 @@ from msgspec import Struct
 from etcdpilot.files.scripts import script_beside
 from etcdpilot.hosts.consumer_host import LOOK_SECONDS, Runner
 from etcdpilot.hosts.interface import STACK
-from etcdpilot.hosts.scripts.inventory import POD_PROCESS
+from etcdpilot.hosts.scripts.etcd_search import POD_PROCESS
 from etcdpilot.hosts.scripts.script_output import Answers
 from etcdpilot.model.spec.managers import MANIFESTS
-from etcdpilot.model.state.nodes import CONTROL_PLANE
+from etcdpilot.model.state.kubeadm_node_state import CONTROL_PLANE
 
 STOP_SECONDS = 150.0
 RENEW_SECONDS = 300.0

@@ -5,8 +5,8 @@ import re
 from collections.abc import Awaitable, Callable
 
 from etcdpilot.files.scripts import script_beside
+from etcdpilot.hosts.scripts.etcd_search import CONFIGURATION
 from etcdpilot.hosts.scripts.file_stamps import STAMPS
-from etcdpilot.hosts.scripts.inventory import CONFIGURATION
 from etcdpilot.hosts.scripts.script_output import UNLESS_KILLED
 from etcdpilot.model.reports.starts import BadFile, FileState, ListedFile, MemberLocation
 from etcdpilot.model.spec.containers import ENGINE_LOG, OWN_ENGINE

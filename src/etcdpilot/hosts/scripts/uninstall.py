@@ -3,7 +3,7 @@
 from msgspec import Struct
 
 from etcdpilot.files.scripts import script_beside
-from etcdpilot.hosts.scripts.write import UNITS
+from etcdpilot.hosts.scripts.write_files import UNITS
 
 
 class Installation(Struct, frozen=True):

@@ -12,7 +12,7 @@ from contextlib import ExitStack, asynccontextmanager, closing, suppress
 from msgspec import Struct
 
 from etcdpilot.hosts.scripts.programs import OF_ROOT, VERSION_OF
-from etcdpilot.hosts.scripts.write import GO_TO
+from etcdpilot.hosts.scripts.write_files import GO_TO
 from etcdpilot.model.addresses import MemberUrl
 from etcdpilot.model.errors import HostFailed
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterable
 from typing import TYPE_CHECKING
 
-from etcdpilot.hosts.scripts.write import MAKE_USER, REPLACED_DROP_INS
+from etcdpilot.hosts.scripts.write_files import MAKE_USER, REPLACED_DROP_INS
 from etcdpilot.rendering.unit import unit
 
 if TYPE_CHECKING:

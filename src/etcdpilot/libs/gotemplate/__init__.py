@@ -14,15 +14,15 @@ from collections.abc import Mapping
 from msgspec import Struct
 
 from etcdpilot.libs.gotemplate.builtins import BUILTINS
-from etcdpilot.libs.gotemplate.errors import (
+from etcdpilot.libs.gotemplate.functions import function, functions
+from etcdpilot.libs.gotemplate.parser import Parsed, parse
+from etcdpilot.libs.gotemplate.template_errors import (
     ExecutionError,
     FunctionError,
     ParseError,
     TemplateError,
 )
-from etcdpilot.libs.gotemplate.executor import Limits, execute
-from etcdpilot.libs.gotemplate.functions import function, functions
-from etcdpilot.libs.gotemplate.parser import Parsed, parse
+from etcdpilot.libs.gotemplate.template_executor import Limits, execute
 from etcdpilot.libs.gotemplate.values import NO_VALUE, Func, Value, anything, string_map, strings
 
 __all__ = [

@@ -5,10 +5,10 @@ from typing import NoReturn
 from urllib.parse import quote_plus
 
 from etcdpilot.libs.gotemplate import values
-from etcdpilot.libs.gotemplate.errors import FunctionError
 from etcdpilot.libs.gotemplate.fmt import sprint, sprintf, sprintln, verb_of
 from etcdpilot.libs.gotemplate.functions import functions
 from etcdpilot.libs.gotemplate.string_literals import is_escaped_byte
+from etcdpilot.libs.gotemplate.template_errors import FunctionError
 from etcdpilot.libs.gotemplate.values import (
     NO_VALUE,
     Boxed,

@@ -8,8 +8,10 @@ from typing import NoReturn
 from etcdpilot.libs.gotemplate import values
 from etcdpilot.libs.gotemplate.builtins import BUILTINS
 from etcdpilot.libs.gotemplate.builtins import call as call_value
-from etcdpilot.libs.gotemplate.errors import ExecutionError, FunctionError
-from etcdpilot.libs.gotemplate.nodes import (
+from etcdpilot.libs.gotemplate.parser import Parsed
+from etcdpilot.libs.gotemplate.string_literals import quote
+from etcdpilot.libs.gotemplate.template_errors import ExecutionError, FunctionError
+from etcdpilot.libs.gotemplate.template_nodes import (
     Anything,
     BoolNode,
     ChainNode,
@@ -23,8 +25,6 @@ from etcdpilot.libs.gotemplate.nodes import (
     StringNode,
     VariableNode,
 )
-from etcdpilot.libs.gotemplate.parser import Parsed
-from etcdpilot.libs.gotemplate.string_literals import quote
 from etcdpilot.libs.gotemplate.values import (
     NO_VALUE,
     Boxed,

@@ -14,9 +14,10 @@ from typing import NoReturn
 
 from msgspec import Struct
 
-from etcdpilot.libs.gotemplate.errors import ParseError
 from etcdpilot.libs.gotemplate.lexer import Lexer, Token, TokenKind
-from etcdpilot.libs.gotemplate.nodes import (
+from etcdpilot.libs.gotemplate.string_literals import BadLiteral, quote, unquote, unquote_rune
+from etcdpilot.libs.gotemplate.template_errors import ParseError
+from etcdpilot.libs.gotemplate.template_nodes import (
     ActionNode,
     BoolNode,
     BranchNode,
@@ -40,7 +41,6 @@ from etcdpilot.libs.gotemplate.nodes import (
     VariableNode,
     is_empty,
 )
-from etcdpilot.libs.gotemplate.string_literals import BadLiteral, quote, unquote, unquote_rune
 
 _HEX = "[0-9a-f]+(_[0-9a-f]+)*"
 _HEX_FLOAT = re.compile(rf"[+-]?0x(_?{_HEX})?(\.({_HEX})?)?p[+-]?\d+(_\d+)*", re.IGNORECASE)

@@ -12,7 +12,7 @@ from dataclasses import dataclass, field
 from msgspec import Struct
 
 from etcdpilot.libs.key_value import KeyValue
-from etcdpilot.libs.kubernetes.schema import known_kinds
+from etcdpilot.libs.kubernetes.field_schema import known_kinds
 from etcdpilot.libs.kubernetes.stored import KubernetesObject, read_stored
 
 MOST = 200  # keys that are kept; the others are only counted

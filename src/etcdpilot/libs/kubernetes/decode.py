@@ -10,7 +10,7 @@ from decimal import Decimal
 from typing import Any
 
 from etcdpilot.libs.kubernetes.cbor import SELF_DESCRIBED, from_cbor
-from etcdpilot.libs.kubernetes.schema import FieldRule, is_type, rules_of
+from etcdpilot.libs.kubernetes.field_schema import FieldRule, is_type, rules_of
 from etcdpilot.libs.kubernetes.wire import BYTES, VARINT, Field, Malformed, fields, numbered, texts
 from etcdpilot.libs.varint import signed
 

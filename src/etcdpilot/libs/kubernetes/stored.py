@@ -97,7 +97,7 @@ def _of_kind(api_version: str, kind: str, raw: bytes) -> KubernetesObject:
     if raw[:1] == b"{" and (held := _from_json(raw)) is not None:
         return held
     from etcdpilot.libs.kubernetes.decode import decode
-    from etcdpilot.libs.kubernetes.schema import OBJECT_META, type_of
+    from etcdpilot.libs.kubernetes.field_schema import OBJECT_META, type_of
 
     known = type_of(api_version, kind)
     try:

@@ -13,9 +13,9 @@ from dataclasses import dataclass, field
 
 from google.protobuf.message import DecodeError
 
-from etcdpilot.libs.messages import MESSAGES, Parsed
-from etcdpilot.libs.replay.auth import READ, WRITE, AuthTables, Buckets
-from etcdpilot.libs.replay.keys import (
+from etcdpilot.libs.etcd_messages import MESSAGES, Parsed
+from etcdpilot.libs.replay.auth_requests import READ, WRITE, AuthTables, Buckets
+from etcdpilot.libs.replay.key_requests import (
     KeyOutcome,
     KeysBefore,
     Operation,
@@ -23,7 +23,7 @@ from etcdpilot.libs.replay.keys import (
     operations_in,
     range_of,
 )
-from etcdpilot.libs.replay.members import MemberTables
+from etcdpilot.libs.replay.member_requests import MemberTables
 from etcdpilot.libs.snapshot.events import record_name
 from etcdpilot.libs.snapshot.mvcc import FINISHED, META, NEVER, SCHEDULED
 from etcdpilot.libs.wal.entries import RaftEntry

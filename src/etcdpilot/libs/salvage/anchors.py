@@ -11,9 +11,9 @@ from collections.abc import Iterator
 from itertools import islice
 from typing import NamedTuple
 
-from etcdpilot.libs.messages import Parsed
-from etcdpilot.libs.replay.auth import AUTH, ROLES, ROOT, USERS, AuthTables, Buckets
-from etcdpilot.libs.replay.keys import Doubt
+from etcdpilot.libs.etcd_messages import Parsed
+from etcdpilot.libs.replay.auth_requests import AUTH, ROLES, ROOT, USERS, AuthTables, Buckets
+from etcdpilot.libs.replay.key_requests import Doubt
 from etcdpilot.libs.replay.machine import (
     ALARMS,
     AUTH_CHANGES,
@@ -30,8 +30,8 @@ from etcdpilot.libs.replay.machine import (
 )
 from etcdpilot.libs.salvage.checked_replay import CheckedReplay, Mismatch
 from etcdpilot.libs.salvage.database import SalvagedState, joined
-from etcdpilot.libs.salvage.history import END, RecordHistory
-from etcdpilot.libs.salvage.records import Gap, fingerprint
+from etcdpilot.libs.salvage.revision_history import END, RecordHistory
+from etcdpilot.libs.salvage.surviving_records import Gap, fingerprint
 from etcdpilot.libs.snapshot.records import key_value
 from etcdpilot.libs.wal.entries import RaftEntry, WalEntries
 

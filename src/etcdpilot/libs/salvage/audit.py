@@ -15,15 +15,15 @@ from pathlib import Path
 
 from google.protobuf.message import DecodeError
 
-from etcdpilot.libs.messages import MESSAGES, Parsed
+from etcdpilot.libs.etcd_messages import MESSAGES, Parsed
 from etcdpilot.libs.replay import machine
-from etcdpilot.libs.replay.auth import READ, WRITE, AuthTables, limit_of
-from etcdpilot.libs.replay.keys import EQUAL, TARGETS, direct
+from etcdpilot.libs.replay.auth_requests import READ, WRITE, AuthTables, limit_of
+from etcdpilot.libs.replay.key_requests import EQUAL, TARGETS, direct
 from etcdpilot.libs.salvage.database import INDEX, loose_roots, root_at
 from etcdpilot.libs.salvage.pages import DamagedFile, PlacedLeaf
-from etcdpilot.libs.salvage.records import fingerprint
 from etcdpilot.libs.salvage.results import DamageKind, Salvage
-from etcdpilot.libs.salvage.scratch import scratch_database
+from etcdpilot.libs.salvage.scratch_databases import scratch_database
+from etcdpilot.libs.salvage.surviving_records import fingerprint
 from etcdpilot.libs.snapshot.bbolt import BoltFile, Corrupt
 from etcdpilot.libs.snapshot.mvcc import KEYS, read_revisions, records
 from etcdpilot.libs.snapshot.records import is_tombstone, revision_of

@@ -4,12 +4,12 @@ from contextlib import ExitStack
 from pathlib import Path
 
 from etcdpilot.libs.replay.machine import KEY_REQUESTS, UnknownRequest, parts_of, request_in
-from etcdpilot.libs.replay.members import MEMBERS, REMOVED
+from etcdpilot.libs.replay.member_requests import MEMBERS, REMOVED
 from etcdpilot.libs.salvage.database import SalvagedState, read_tables_of, root_at, state_of
-from etcdpilot.libs.salvage.history import RecordHistory
 from etcdpilot.libs.salvage.pages import DamagedFile
-from etcdpilot.libs.salvage.records import RecordReader
 from etcdpilot.libs.salvage.results import Unsalvageable
+from etcdpilot.libs.salvage.revision_history import RecordHistory
+from etcdpilot.libs.salvage.surviving_records import RecordReader
 from etcdpilot.libs.snapshot.mvcc import KEYS
 from etcdpilot.libs.snapshot.records import key_value
 from etcdpilot.libs.snapshot.values import Expected, FaultKind

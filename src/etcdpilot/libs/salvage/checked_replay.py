@@ -3,12 +3,12 @@
 from bisect import bisect_left
 
 from etcdpilot.libs.key_value import KeyValue
-from etcdpilot.libs.replay.auth import Buckets
-from etcdpilot.libs.replay.keys import Doubt, KeyOutcome
+from etcdpilot.libs.replay.auth_requests import Buckets
+from etcdpilot.libs.replay.key_requests import Doubt, KeyOutcome
 from etcdpilot.libs.replay.machine import StateMachine, UnsureTables
 from etcdpilot.libs.salvage.database import SalvagedState
-from etcdpilot.libs.salvage.history import END, RecordHistory, RecordRow
-from etcdpilot.libs.salvage.records import Certainty, Gap, HistoryView
+from etcdpilot.libs.salvage.revision_history import END, RecordHistory, RecordRow
+from etcdpilot.libs.salvage.surviving_records import Certainty, Gap, HistoryView
 from etcdpilot.libs.snapshot.events import record_value
 from etcdpilot.libs.snapshot.records import key_value
 from etcdpilot.libs.varint import signed

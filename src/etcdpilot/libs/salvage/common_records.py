@@ -17,7 +17,7 @@ from dataclasses import dataclass, field
 from pathlib import Path
 
 from etcdpilot.libs.identifiers import as_hex
-from etcdpilot.libs.salvage.scratch import scratch_database
+from etcdpilot.libs.salvage.scratch_databases import scratch_database
 from etcdpilot.libs.snapshot.bbolt import BoltFile
 from etcdpilot.libs.snapshot.mvcc import KEYS, read_revisions, records
 from etcdpilot.libs.snapshot.records import LIVE_SIZE, is_tombstone, key_of, key_value, name_after

@@ -7,15 +7,15 @@ from pathlib import Path
 
 from google.protobuf.message import DecodeError
 
-from etcdpilot.libs.messages import MESSAGES
-from etcdpilot.libs.replay.auth import AUTH, ROLES, USERS, Buckets
-from etcdpilot.libs.replay.keys import Doubt
+from etcdpilot.libs.etcd_messages import MESSAGES
+from etcdpilot.libs.replay.auth_requests import AUTH, ROLES, USERS, Buckets
+from etcdpilot.libs.replay.key_requests import Doubt
 from etcdpilot.libs.replay.machine import ALARMS, LEASES, lease_key
-from etcdpilot.libs.replay.members import MEMBERS, REMOVED
-from etcdpilot.libs.salvage.history import END, RecordHistory, RecordRow
+from etcdpilot.libs.replay.member_requests import MEMBERS, REMOVED
 from etcdpilot.libs.salvage.pages import BadPage, DamagedFile, PlacedLeaf
-from etcdpilot.libs.salvage.records import Gap, Guesses, RecordReader
 from etcdpilot.libs.salvage.results import DamageKind, DataDamage
+from etcdpilot.libs.salvage.revision_history import END, RecordHistory, RecordRow
+from etcdpilot.libs.salvage.surviving_records import Gap, Guesses, RecordReader
 from etcdpilot.libs.snapshot.bbolt import (
     BRANCH,
     BUCKET_FLAG,

@@ -13,7 +13,7 @@ from google_crc32c import extend
 
 from etcdpilot.libs.identifiers import cluster_id, member_id
 from etcdpilot.libs.replay.machine import ALARMS
-from etcdpilot.libs.replay.members import CLUSTER, MEMBERS, REMOVED, as_json
+from etcdpilot.libs.replay.member_requests import CLUSTER, MEMBERS, REMOVED, as_json
 from etcdpilot.libs.salvage.database import SalvagedState
 from etcdpilot.libs.salvage.other_buckets import set_progress
 from etcdpilot.libs.snapshot.bbolt import BoltFile

@@ -1,12 +1,12 @@
 """Applies the entries that are newer than the database, and completes its tables."""
 
-from etcdpilot.libs.replay.auth import AUTH, ROLES, USERS
+from etcdpilot.libs.replay.auth_requests import AUTH, ROLES, USERS
 from etcdpilot.libs.replay.machine import UnknownRequest, known_requests
 from etcdpilot.libs.salvage.anchors import unsure_tables
 from etcdpilot.libs.salvage.checked_replay import CheckedReplay
 from etcdpilot.libs.salvage.database import SalvagedState, joined
-from etcdpilot.libs.salvage.history import END, Position, RecordHistory
-from etcdpilot.libs.salvage.records import Certainty, Gap, RecordReader
+from etcdpilot.libs.salvage.revision_history import END, Position, RecordHistory
+from etcdpilot.libs.salvage.surviving_records import Certainty, Gap, RecordReader
 from etcdpilot.libs.wal.entries import RaftEntry, WalEntries
 
 

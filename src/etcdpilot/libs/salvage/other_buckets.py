@@ -1,10 +1,18 @@
 """Completes the buckets other than the keys, so that etcd can work with the result."""
 
-from etcdpilot.libs.replay.auth import AUTH, AUTH_REVISION, ROLES, ROOT, USERS, AuthTables, Buckets
+from etcdpilot.libs.replay.auth_requests import (
+    AUTH,
+    AUTH_REVISION,
+    ROLES,
+    ROOT,
+    USERS,
+    AuthTables,
+    Buckets,
+)
 from etcdpilot.libs.replay.machine import ALARMS, LEASES, known_requests, lease_key, lease_record
-from etcdpilot.libs.replay.members import CLUSTER, MEMBERS, REMOVED, MemberTables
+from etcdpilot.libs.replay.member_requests import CLUSTER, MEMBERS, REMOVED, MemberTables
 from etcdpilot.libs.salvage.database import INDEX, TERM, SalvagedState
-from etcdpilot.libs.salvage.history import RecordHistory
+from etcdpilot.libs.salvage.revision_history import RecordHistory
 from etcdpilot.libs.snapshot.events import record_name
 from etcdpilot.libs.snapshot.mvcc import FINISHED, META, SCHEDULED
 from etcdpilot.libs.wal.entries import WalEntries

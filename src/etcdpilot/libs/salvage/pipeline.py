@@ -14,21 +14,21 @@ from contextlib import ExitStack
 from copy import replace
 from pathlib import Path
 
-from etcdpilot.libs.replay.keys import Doubt
+from etcdpilot.libs.replay.key_requests import Doubt
 from etcdpilot.libs.replay.machine import UnknownRequest
-from etcdpilot.libs.replay.members import MEMBERS, REMOVED
+from etcdpilot.libs.replay.member_requests import MEMBERS, REMOVED
 from etcdpilot.libs.salvage.anchors import GapFiller
 from etcdpilot.libs.salvage.audit import Audit
 from etcdpilot.libs.salvage.base import BaseSnapshot
 from etcdpilot.libs.salvage.checked_replay import CheckedReplay, Mismatch
 from etcdpilot.libs.salvage.database import DatabaseRemains, SalvagedState, joined
-from etcdpilot.libs.salvage.history import END, RecordHistory
 from etcdpilot.libs.salvage.newer_entries import WalEnding
 from etcdpilot.libs.salvage.other_buckets import finished_tables, restore_leases
 from etcdpilot.libs.salvage.pages import DamagedFile
 from etcdpilot.libs.salvage.places import DataPlaces
-from etcdpilot.libs.salvage.records import Certainty, Gap, lost_revisions
 from etcdpilot.libs.salvage.results import DamageKind, DataDamage, Salvage, Unsalvageable, WalExtent
+from etcdpilot.libs.salvage.revision_history import END, RecordHistory
+from etcdpilot.libs.salvage.surviving_records import Certainty, Gap, lost_revisions
 from etcdpilot.libs.snapshot.bbolt import BoltFile, Corrupt
 from etcdpilot.libs.snapshot.cluster_identity import is_id_of
 from etcdpilot.libs.snapshot.mvcc import KEYS

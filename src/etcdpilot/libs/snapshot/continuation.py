@@ -8,7 +8,7 @@ from collections.abc import Iterable, Mapping
 from itertools import chain
 from pathlib import Path
 
-from etcdpilot.libs.messages import MESSAGES
+from etcdpilot.libs.etcd_messages import MESSAGES
 from etcdpilot.libs.snapshot.bbolt import BoltFile
 from etcdpilot.libs.snapshot.events import record_name
 from etcdpilot.libs.snapshot.mvcc import KEYS, META, SCHEDULED

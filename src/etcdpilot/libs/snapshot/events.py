@@ -1,7 +1,7 @@
 """Turns the changes of keys into the records that etcd stores for them."""
 
+from etcdpilot.libs.etcd_messages import MESSAGES
 from etcdpilot.libs.key_value import KeyValue
-from etcdpilot.libs.messages import MESSAGES
 from etcdpilot.libs.snapshot.records import REVISION
 
 

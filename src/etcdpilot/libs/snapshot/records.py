@@ -5,7 +5,7 @@ tombstone. Its value is the protobuf message mvccpb.KeyValue: key 1, create_revi
 3, version 4, value 5, lease 6.
 """
 
-__lazy_modules__ = ["google.protobuf.message", "etcdpilot.libs.messages"]
+__lazy_modules__ = ["google.protobuf.message", "etcdpilot.libs.etcd_messages"]
 
 import struct
 from collections.abc import Iterator
@@ -13,8 +13,8 @@ from typing import Any
 
 from google.protobuf.message import DecodeError
 
+from etcdpilot.libs.etcd_messages import MESSAGES
 from etcdpilot.libs.key_value import KeyValue
-from etcdpilot.libs.messages import MESSAGES
 from etcdpilot.libs.snapshot.bbolt import Corrupt, Leaf
 from etcdpilot.libs.varint import read_varint
 

@@ -20,7 +20,7 @@ from copy import replace
 from msgspec import Struct
 
 from etcdpilot.model.sentences import listed
-from etcdpilot.model.state.consumer_restarts import (
+from etcdpilot.model.state.owed_restarts import (
     HeldPatroni,
     PatroniCluster,
     PatroniKeys,

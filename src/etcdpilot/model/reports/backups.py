@@ -6,7 +6,7 @@ from enum import Enum, auto
 from msgspec import Struct
 
 from etcdpilot.model.advice import Command, Remedy
-from etcdpilot.model.reports.stream import Recording
+from etcdpilot.model.reports.recording_notes import Recording
 from etcdpilot.model.spec.backups import LastBackup, LastCopy
 
 MISSING_STORE_ADVICE = Remedy(

@@ -16,7 +16,7 @@ from etcdpilot.model.advice import Advice, Command
 from etcdpilot.model.etcd.answers import Alarm, AlarmType
 from etcdpilot.model.etcd.space import SpaceForecast
 from etcdpilot.model.knowledge import Known, Unknown, known_values
-from etcdpilot.model.reports.client_paths import Addresses, ClientAdmission, ClientApi
+from etcdpilot.model.reports.client_path_results import Addresses, ClientAdmission, ClientApi
 from etcdpilot.model.reports.copies import NO_COPIES, Copies
 from etcdpilot.model.reports.depth import Depth
 from etcdpilot.model.state.adoptable import hosts_of
@@ -34,14 +34,7 @@ if TYPE_CHECKING:  # `status` imports this too, and has to be quick
     from etcdpilot.model.findings import Finding
     from etcdpilot.model.plans.plans import Plan
     from etcdpilot.model.reports.backups import Backups, MissingSchedule
-    from etcdpilot.model.reports.client_paths import GatewayAnswer, NeededTunnel, Obstacle
-    from etcdpilot.model.reports.connections import (
-        LostMemberProbes,
-        OpenConnections,
-        PeerListener,
-        PortAccess,
-    )
-    from etcdpilot.model.reports.contents import Contents
+    from etcdpilot.model.reports.client_path_results import GatewayAnswer, NeededTunnel, Obstacle
     from etcdpilot.model.reports.disk_room import DiskFillers
     from etcdpilot.model.reports.handshakes import Handshake
     from etcdpilot.model.reports.health_answers import Proof
@@ -50,14 +43,21 @@ if TYPE_CHECKING:  # `status` imports this too, and has to be quick
     from etcdpilot.model.reports.member_snapshots import MemberSnapshots
     from etcdpilot.model.reports.memory_kills import MemoryKills
     from etcdpilot.model.reports.moved_node import MovedNode
-    from etcdpilot.model.reports.past_data import PastData
+    from etcdpilot.model.reports.past_data_signs import PastData
     from etcdpilot.model.reports.pods import PodsEvidence
+    from etcdpilot.model.reports.reachability import (
+        LostMemberProbes,
+        OpenConnections,
+        PeerListener,
+        PortAccess,
+    )
+    from etcdpilot.model.reports.scanned_keys import Contents
     from etcdpilot.model.reports.starts import StartEvidence
     from etcdpilot.model.spec.cluster import ClusterSpec
     from etcdpilot.model.spec.managers import Manager
     from etcdpilot.model.state.auth_differences import AuthDifferences
-    from etcdpilot.model.state.entrances import Entrance
     from etcdpilot.model.state.generations import Outdatedness
+    from etcdpilot.model.state.indirect_endpoints import Entrance
     from etcdpilot.model.state.observation import HostObservation, ReturnedMember
     from etcdpilot.model.state.operations import OpenOperation
     from etcdpilot.model.state.rebuild_record import RebuildRecord

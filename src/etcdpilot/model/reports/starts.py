@@ -17,8 +17,8 @@ from etcdpilot.model.reports.raft_logs import NO_LOG, RaftLog
 from etcdpilot.model.state.installed import LogSource
 
 if TYPE_CHECKING:  # `status` imports this too, and has to be quick
-    from etcdpilot.model.reports.connections import OpenConnections
     from etcdpilot.model.reports.member_blocks import ManagerReport, MemberBlock
+    from etcdpilot.model.reports.reachability import OpenConnections
 
 
 class StartFault(Enum):

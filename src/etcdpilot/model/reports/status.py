@@ -16,7 +16,7 @@ from etcdpilot.model.state.membership import Quorum
 if TYPE_CHECKING:
     from etcdpilot.model.next_step import NextStep
     from etcdpilot.model.reports.diagnosis import Diagnosis
-    from etcdpilot.model.state.entrances import Entrance
+    from etcdpilot.model.state.indirect_endpoints import Entrance
     from etcdpilot.model.state.installed import InstalledMember
     from etcdpilot.model.state.locks import RunningChange
     from etcdpilot.model.state.observation import ReturnedMember

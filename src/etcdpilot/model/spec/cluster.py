@@ -38,7 +38,7 @@ if TYPE_CHECKING:
     from etcdpilot.model.spec.backups import BackupSpec
     from etcdpilot.model.spec.consumers import ConsumerSpec
     from etcdpilot.model.spec.pods import PodsSpec
-    from etcdpilot.model.spec.shared_state import SharedStateSpec
+    from etcdpilot.model.spec.shared_state_settings import SharedStateSpec
     from etcdpilot.model.spec.upkeep_policy import UpkeepPolicy
     from etcdpilot.model.spec.users import AuthSpec
 

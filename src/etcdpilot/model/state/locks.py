@@ -105,7 +105,7 @@ class Controller(Struct, frozen=True):
 
 def is_superseded(noted: str, own: str) -> bool:
     """Whether the noted controller has taken over from the `own` one. Both are lines; the same
-    comparison is in `hosts/lock.py` as a shell script."""
+    comparison is in `hosts/lock_on_host.py` as a shell script."""
     there, here = noted.split(" ", 3), own.split(" ", 3)
     if len(there) < 4 or len(here) < 4 or not there[0].isdecimal() or there[1] != here[1]:
         return False

@@ -22,7 +22,7 @@ if TYPE_CHECKING:
     from etcdpilot.model.spec.consumers import ConsumerObservation
     from etcdpilot.model.spec.files import FileObservation
     from etcdpilot.model.spec.users import AuthObservation
-    from etcdpilot.model.state.nodes import NodeObservation
+    from etcdpilot.model.state.kubeadm_node_state import NodeObservation
     from etcdpilot.model.state.pods import MemberPod
     from etcdpilot.model.state.recorded_state import LastRun
     from etcdpilot.model.state.used_certificates import UsedCertificate

@@ -2,7 +2,7 @@
 
 from msgspec import Struct
 
-from etcdpilot.model.state.drift import Drift
+from etcdpilot.model.state.edited_objects import Drift
 
 
 class DeletedClaim(Struct, frozen=True):

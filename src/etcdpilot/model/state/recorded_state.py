@@ -14,7 +14,7 @@ from etcdpilot.model.etcd.versions import Version
 from etcdpilot.model.json_values import AwareTime
 from etcdpilot.model.spec.issuers import NOTHING_GIVEN, GivenObservation
 from etcdpilot.model.spec.users import UnusablePassword
-from etcdpilot.model.state.consumer_restarts import NOTHING_OWED, ConsumerRestarts
+from etcdpilot.model.state.owed_restarts import NOTHING_OWED, ConsumerRestarts
 from etcdpilot.model.state.rotation import Rotation
 
 if TYPE_CHECKING:

@@ -5,7 +5,7 @@ too, so only their dates are read."""
 __lazy_modules__ = [
     "etcdpilot.hosts.foreign.this_machine",
     "etcdpilot.model.state.installed",
-    "etcdpilot.observing.installed.consumers",
+    "etcdpilot.observing.installed.local_consumers",
 ]
 
 import os
@@ -26,8 +26,8 @@ from etcdpilot.model.spec.certificates import Purpose
 from etcdpilot.model.spec.managers import Kubeadm
 from etcdpilot.model.state.installed import InstalledMember, MachineAccess, manager_of
 from etcdpilot.model.state.used_certificates import MISSING, Content, UsedCertificate, named_files
-from etcdpilot.observing.installed.consumers import consumers_in, files_on
 from etcdpilot.observing.installed.dated_certificates import certificates_in
+from etcdpilot.observing.installed.local_consumers import consumers_in, files_on
 
 
 class CertificatesHere(Struct, frozen=True):

@@ -45,11 +45,12 @@ from etcdpilot.observing.certificates.consumer_certificates import (
     of_consumers_beside,
     of_listed_consumer,
 )
-from etcdpilot.observing.certificates.consumer_checks import (
+from etcdpilot.observing.certificates.consumer_trust_checks import (
     collect_consumers,
     collect_dates,
     collect_trust,
 )
+from etcdpilot.observing.certificates.foreign_certificate_files import collect_used
 from etcdpilot.observing.certificates.host_certificates import CertificateInput, collect_host
 from etcdpilot.observing.certificates.member_hosts import Hosts, look_at_hosts
 from etcdpilot.observing.certificates.port_certificates import (
@@ -57,7 +58,6 @@ from etcdpilot.observing.certificates.port_certificates import (
     parse_chains,
     server_names,
 )
-from etcdpilot.observing.certificates.used_certificates import collect_used
 from etcdpilot.observing.certificates.verdicts import (
     Collected,
     CollectedCertificate,
@@ -68,8 +68,8 @@ from etcdpilot.observing.members.member_status import ask
 from etcdpilot.observing.members.signs import membership
 from etcdpilot.observing.probes.served_certificates import chains_at, ports_of_cluster
 from etcdpilot.pki.certificate_parser import chain_or_nothing, key_matches
-from etcdpilot.pki.checks import CertificateContext, end_text
 from etcdpilot.pki.remedies import issue_again
+from etcdpilot.pki.usage_checks import CertificateContext, end_text
 from etcdpilot.rendering.certificate_files import certificate_files, client_authority
 from etcdpilot.state.directory import StateFolder
 from etcdpilot.state.records import CLIENT_CA, SEEN_CERTIFICATES

@@ -14,8 +14,8 @@ from etcdpilot.model.spec.consumers import ConsumerSpec, Program
 from etcdpilot.model.spec.files import FileObservation
 from etcdpilot.model.state.observation import HostObservation
 from etcdpilot.model.state.used_certificates import UsedCertificate
-from etcdpilot.observing.installed.consumers import apisix_authorities, consumers_in
 from etcdpilot.observing.installed.dated_certificates import content_of
+from etcdpilot.observing.installed.local_consumers import apisix_authorities, consumers_in
 from etcdpilot.rendering.consumer_files import default_paths, named_paths
 from etcdpilot.rendering.consumer_settings import read_settings
 
@@ -35,7 +35,7 @@ async def of_listed_consumer(consumer: ConsumerSpec) -> UsedCertificate | Unknow
     trusted: Sequence[str] = (usual_ca,)
     try:
         if consumer.secret is not None:
-            from etcdpilot.observing.installed.consumer_files import look_at_secret
+            from etcdpilot.observing.installed.consumer_host_files import look_at_secret
 
             files = (await look_at_secret(consumer)).files
         else:

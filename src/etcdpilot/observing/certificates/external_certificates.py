@@ -29,7 +29,8 @@ from etcdpilot.model.spec.certificates import CertificateFacts, Purpose
 from etcdpilot.model.state.client_addresses import ClientAddresses, place
 from etcdpilot.model.state.installed import InstalledMember
 from etcdpilot.observing.certificates.certificates_here import CertificatesHere, certificates_here
-from etcdpilot.observing.certificates.consumer_checks import collect_consumers, collect_trust
+from etcdpilot.observing.certificates.consumer_trust_checks import collect_consumers, collect_trust
+from etcdpilot.observing.certificates.foreign_certificate_files import collect_used
 from etcdpilot.observing.certificates.port_certificates import (
     Served,
     ServedCertificate,
@@ -38,7 +39,6 @@ from etcdpilot.observing.certificates.port_certificates import (
     server_names,
     to_clients,
 )
-from etcdpilot.observing.certificates.used_certificates import collect_used
 from etcdpilot.observing.certificates.verdicts import (
     Collected,
     judge_certificates,

@@ -39,9 +39,9 @@ from etcdpilot.model.spec.issuers import (
 from etcdpilot.model.state.observation import Observation
 from etcdpilot.model.state.recorded_state import RecordedState
 from etcdpilot.pki.certificate_parser import chain, read_certificates, rejects
-from etcdpilot.pki.checks import CertificateContext, check_authority, check_certificate
-from etcdpilot.pki.keys import load_key, public_key_digest
+from etcdpilot.pki.private_keys import load_key, public_key_digest
 from etcdpilot.pki.remedies import IssuedBy
+from etcdpilot.pki.usage_checks import CertificateContext, check_authority, check_certificate
 from etcdpilot.rendering.certificate_files import client_authority, is_wildcard, peer_authority
 from etcdpilot.rendering.security import tls_options
 from etcdpilot.state.passphrases import is_sealed
@@ -379,7 +379,7 @@ def as_it_would_be_written(path: Path) -> bytes:
     try:
         return read_pem(path)
     except SpecError:
-        return b""  # `pki.checks` reports damaged files
+        return b""  # `pki.usage_checks` reports damaged files
 
 
 def changes(files: tuple[Side, ...]) -> bool:

@@ -28,8 +28,8 @@ from etcdpilot.model.spec.files import (
 from etcdpilot.model.state.observation import HostObservation
 from etcdpilot.model.state.recorded_state import RecordedState
 from etcdpilot.model.state.used_certificates import UsedCertificate
+from etcdpilot.observing.certificates.foreign_certificate_files import OF_FILES, collect_used
 from etcdpilot.observing.certificates.port_certificates import Served, collect_port
-from etcdpilot.observing.certificates.used_certificates import OF_FILES, collect_used
 from etcdpilot.observing.certificates.verdicts import Collected, CollectedCertificate
 from etcdpilot.pki.certificate_parser import chain_or_nothing, read_certificates
 from etcdpilot.pki.remedies import IssuedBy, issue_again

@@ -14,11 +14,11 @@ from etcdpilot.model.reports.certificate_rows import ISSUED, URGENT, is_ending, 
 from etcdpilot.model.state.recorded_state import AuthorityKept, ClientCopy, IssuedClient
 from etcdpilot.model.state.rotation import RotationPhase
 from etcdpilot.model.units import time_text
-from etcdpilot.observing.certificates.client_files import SeenClient, look_at_clients
 from etcdpilot.observing.certificates.host_certificates import CertificateInput
+from etcdpilot.observing.certificates.issued_client_files import SeenClient, look_at_clients
 from etcdpilot.observing.certificates.verdicts import CollectedCertificate
-from etcdpilot.pki.checks import end_text
 from etcdpilot.pki.remedies import replace_authority
+from etcdpilot.pki.usage_checks import end_text
 from etcdpilot.rendering.certificate_files import client_authority
 
 COPY = "these files to the client, and restart it if it reads them only at its start:"

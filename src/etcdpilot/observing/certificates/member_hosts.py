@@ -15,8 +15,8 @@ from etcdpilot.model.knowledge import Known, Unknown
 from etcdpilot.model.spec.cluster import ClusterSpec
 from etcdpilot.model.spec.files import AuthorityBundle, FileSpec, Text
 from etcdpilot.model.state.observation import HostObservation
-from etcdpilot.observing.installed.consumers import FILES
-from etcdpilot.observing.members.cluster import Files, look
+from etcdpilot.observing.installed.local_consumers import FILES
+from etcdpilot.observing.members.cluster_observation import Files, look
 
 Hosts = tuple[tuple[str, Known[HostObservation] | Unknown], ...]
 

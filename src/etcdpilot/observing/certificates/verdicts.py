@@ -18,8 +18,8 @@ from etcdpilot.model.reports.certificate_rows import (
     UnseenCertificate,
 )
 from etcdpilot.model.spec.certificates import CertificateFacts, Purpose
-from etcdpilot.pki.checks import CertificateContext, check_authority, check_certificate
 from etcdpilot.pki.remedies import IssuedBy
+from etcdpilot.pki.usage_checks import CertificateContext, check_authority, check_certificate
 
 
 class CollectedCertificate(CertificateRow, frozen=True):

@@ -47,7 +47,7 @@ from etcdpilot.observing.installed.snapshot_timer import read_timer
 from etcdpilot.observing.installed.unmanaged import of_process
 from etcdpilot.observing.starts.failed_starts import examine
 from etcdpilot.pki.certificate_parser import chain
-from etcdpilot.rendering.manifests import image_release
+from etcdpilot.rendering.static_pod_options import image_release
 
 LARGEST = 1 << 20
 SYSTEM_AUTHORITIES = ("/etc/ssl/certs/ca-certificates.crt", "/etc/pki/tls/certs/ca-bundle.crt")

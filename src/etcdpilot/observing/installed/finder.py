@@ -57,7 +57,7 @@ def find_members(machine: MachineAccess, *, has_engine: bool = True) -> tuple[In
     members = find_etcds(machine)
     plain = [each for each in members if not may_be_container(each)]
     if has_engine and all(map(is_switched_off, plain)):
-        from etcdpilot.observing.installed.containers import find_containers
+        from etcdpilot.observing.installed.container_members import find_containers
 
         units = [each for each in members if each.log.unit and may_be_container(each)]
         containers = find_containers(machine, [x.files[0].path for x in units if x.files])
@@ -73,7 +73,7 @@ def find_members(machine: MachineAccess, *, has_engine: bool = True) -> tuple[In
 
 def next_containers(machine: MachineAccess) -> tuple[InstalledMember, ...]:
     """Return the members that the units' next containers would be."""
-    from etcdpilot.observing.installed.containers import find_containers
+    from etcdpilot.observing.installed.container_members import find_containers
 
     units = [each.files[0].path for each in find_etcds(machine) if each.log.unit and each.files]
     return find_containers(machine, units, as_planned=True)
@@ -103,7 +103,7 @@ def explain_empty_search(
     machine: MachineAccess, *folders: str, has_engine: bool = True
 ) -> EmptySearch:
     """Say what could not be asked, and lead to the data that is there. `folders` may have some."""
-    from etcdpilot.observing.installed.containers import embedded_data, silent_engines
+    from etcdpilot.observing.installed.container_members import embedded_data, silent_engines
     from etcdpilot.observing.installed.lookalikes import find_lookalikes
     from etcdpilot.observing.installed.unmanaged import stray_data_advice
 

@@ -16,7 +16,7 @@ from etcdpilot.model.errors import EtcdpilotError, HostFailed
 from etcdpilot.model.etcd.peer_urls import urls_in
 from etcdpilot.model.spec.containers import OWN_ENGINE, TAKEN_PORT, Engine
 from etcdpilot.model.state.installed import FileRole, HostInspection, InstalledMember, NextStart
-from etcdpilot.observing.installed.containers import find_containers, parse_check
+from etcdpilot.observing.installed.container_members import find_containers, parse_check
 from etcdpilot.observing.installed.etcd_processes import is_etcd
 from etcdpilot.observing.installed.own_machine import client_url, is_loopback, web_urls
 from etcdpilot.observing.installed.start_needs import (

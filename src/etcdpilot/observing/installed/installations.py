@@ -25,7 +25,7 @@ from etcdpilot.model.state.installed import (
     LogSource,
     MachineAccess,
 )
-from etcdpilot.model.state.nodes import CONTROL_PLANE
+from etcdpilot.model.state.kubeadm_node_state import CONTROL_PLANE
 from etcdpilot.observing.installed.etcd_processes import has_supervisord, running_etcds
 from etcdpilot.observing.installed.kubelet_manifests import manifests_by_member
 from etcdpilot.observing.installed.machine_files import (
@@ -261,7 +261,7 @@ def static_pods(machine: MachineAccess) -> Iterator[InstalledMember]:
 
 
 def pod_options(text: str) -> dict[str, str]:
-    from etcdpilot.rendering.manifests import parse_manifest
+    from etcdpilot.rendering.static_pod_options import parse_manifest
 
     return dict(parse_manifest("", text).options)
 
@@ -427,7 +427,7 @@ def of_k0s(machine: MachineAccess, units: Mapping[str, ServiceUnit]) -> Iterator
         if unit and "etcd" in machine.names(data) and not machine.names(f"{data}/etcd"):
             yield hidden(machine, f"{unit}.service", manager, log)
         return
-    from etcdpilot.observing.installed.consumers import document_of, mappings
+    from etcdpilot.observing.installed.local_consumers import document_of, mappings
     from etcdpilot.rendering.process_options import written
 
     config = text_or_nothing(machine, config_file or K0S_CONFIG)

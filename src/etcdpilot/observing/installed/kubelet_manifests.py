@@ -33,7 +33,7 @@ def etcd_manifests(machine: MachineAccess) -> Iterator[EtcdManifest]:
                 raise
             continue
         if "-client-urls" in text:
-            from etcdpilot.rendering.manifests import parse_manifest
+            from etcdpilot.rendering.static_pod_options import parse_manifest
 
             with suppress(ValueError):
                 yield parse_manifest(path, text)

@@ -24,7 +24,7 @@ from etcdpilot.model.state.installed import (
 from etcdpilot.observing.installed.etcd_processes import is_etcd, log_file, options_of_process
 from etcdpilot.observing.installed.machine_files import absolute, start_file
 from etcdpilot.observing.starts.log_endings import OF_REQUEST
-from etcdpilot.observing.starts.units import VARIABLE
+from etcdpilot.observing.starts.unit_properties import VARIABLE
 from etcdpilot.rendering.process_options import (
     configured_options,
     environment_options,

@@ -21,7 +21,7 @@ from etcdpilot.observing.starts.manager_views import (
     timed_journal,
     unit_process,
 )
-from etcdpilot.observing.starts.units import properties_in
+from etcdpilot.observing.starts.unit_properties import properties_in
 
 # The arguments are the engines that may be asked. A failed Docker hides its containers.
 LOOKALIKES = (

@@ -17,7 +17,7 @@ from etcdpilot.observing.installed.dated_certificates import content_of
 from etcdpilot.observing.installed.etcd_processes import read_process
 from etcdpilot.observing.installed.installations import MENTIONS, find_etcds
 from etcdpilot.observing.installed.unmanaged import of_process
-from etcdpilot.platforms.ownership import has_adopted_data
+from etcdpilot.platforms.cluster_marks import has_adopted_data
 from etcdpilot.rendering.certificate_files import certificate_files
 from etcdpilot.rendering.process_options import running_options
 

@@ -67,7 +67,7 @@ def is_of_stranger(member: InstalledMember) -> bool:
 def find_own_containers() -> tuple[InstalledMember, ...]:
     if not has_engine():
         return ()
-    from etcdpilot.observing.installed.containers import find_containers
+    from etcdpilot.observing.installed.container_members import find_containers
 
     wrapped = [x.files[0].path for x in find_own_etcds() if x.wrapper and x.log.unit]
     return find_containers(LocalMachine(), wrapped)

@@ -13,7 +13,7 @@ from typing import Any
 from etcdpilot.hosts.consumer_host import open_consumer
 from etcdpilot.model.errors import EtcdpilotError
 from etcdpilot.model.spec.consumers import ConsumerSpec
-from etcdpilot.model.state.consumer_restarts import PatroniCluster, PatroniNode, UnreadHost
+from etcdpilot.model.state.owed_restarts import PatroniCluster, PatroniNode, UnreadHost
 from etcdpilot.rendering.consumer_settings import at, patroni_identity
 from etcdpilot.rendering.patroni_commands import node_command
 

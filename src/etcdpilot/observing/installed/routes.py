@@ -10,7 +10,7 @@ from etcdpilot.hosts.connection.route_hints import resolve
 from etcdpilot.model.addresses import is_own_machine
 from etcdpilot.model.spec.containers import PortBinding
 from etcdpilot.model.state.installed import InstalledMember
-from etcdpilot.observing.installed.consumers import is_here
+from etcdpilot.observing.installed.local_consumers import is_here
 from etcdpilot.observing.installed.own_machine import client_url, web_urls
 
 Address = tuple[str, int]

@@ -158,7 +158,7 @@ def next_paths(member: InstalledMember, options: list[str]) -> list[str]:
     engine = member.engine
     if engine is None or engine.is_reproduced or not options:
         return [member.path(each) for each in options]
-    from etcdpilot.lint.member_files import MemberFiles
+    from etcdpilot.lint.installed_files import MemberFiles
 
     start, paths = MemberFiles(member.files).in_force, []
     for option in options:

@@ -11,7 +11,7 @@ from collections.abc import Iterator, Sequence
 from copy import replace
 from itertools import pairwise
 
-from etcdpilot.lint.shell import ESCAPED, Scanner
+from etcdpilot.lint.shell_commands import ESCAPED, Scanner
 from etcdpilot.model.state.installed import FileRole, MachineAccess
 from etcdpilot.observing.installed.etcd_processes import NO_MEMBER, SHELL, is_etcd
 from etcdpilot.observing.installed.launches import UNKNOWN, Launch

@@ -12,8 +12,8 @@ from etcdpilot.etcd.keys import END_OF_KEYS
 from etcdpilot.etcd.recipes.all_changes import answers_from
 from etcdpilot.libs.key_value import KeyValue
 from etcdpilot.model.etcd.answers import RangeResult
-from etcdpilot.model.reports.contents import Contents
-from etcdpilot.observing.keys.contents import SECONDS, scan, stored_bytes
+from etcdpilot.model.reports.scanned_keys import Contents
+from etcdpilot.observing.keys.key_scan import SECONDS, scan, stored_bytes
 
 CHEAP_BYTES = 64 * 2**20  # for etcd to load, and for us to read
 STEP = 125  # revisions, of up to 1.5 MiB each

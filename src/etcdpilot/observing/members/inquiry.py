@@ -26,7 +26,7 @@ from etcdpilot.observing.members.signs import Hosts, first_inquiry, with_reporte
 
 if TYPE_CHECKING:
     from etcdpilot.model.spec.cluster import Roster
-    from etcdpilot.model.state.entrances import Entrance
+    from etcdpilot.model.state.indirect_endpoints import Entrance
     from etcdpilot.model.state.observation import EtcdObservation
     from etcdpilot.model.state.recorded_state import RecordedState
     from etcdpilot.observing.probes.ports import PeerAnswer
@@ -175,7 +175,7 @@ async def entrances_of(
     names = [name for name, each in connection.endpoints.items() if each.is_entrance]
     if not names:
         return ()
-    from etcdpilot.observing.members.entrances import classify_endpoint
+    from etcdpilot.observing.members.entrance_probes import classify_endpoint
 
     within = time_to_answer(connection, ANSWER_SECONDS)
     entrances = await asyncio.gather(
@@ -190,7 +190,7 @@ async def all_metrics(
     entrances: Sequence[Entrance],
 ) -> Pages:
     """Fetch the metrics from every endpoint that has responded. They need no login."""
-    from etcdpilot.observing.probes.metrics import metrics_at
+    from etcdpilot.observing.probes.http_pages import metrics_at
 
     shared = {entrance.name: len(entrance.sightings) for entrance in entrances}
     awake = [

@@ -18,7 +18,7 @@ from etcdpilot.model.errors import ClusterFailed
 from etcdpilot.model.knowledge import Known
 from etcdpilot.model.reports.evidence import MemberEvidence
 from etcdpilot.model.reports.health_answers import Proof, ProofOf
-from etcdpilot.observing.members.entrances import client_endpoint
+from etcdpilot.observing.members.entrance_probes import client_endpoint
 from etcdpilot.observing.members.member_status import DECIDING_SECONDS, read_a_key
 
 if TYPE_CHECKING:

@@ -17,7 +17,7 @@ from etcdpilot.model.etcd.answers import Header, MemberList
 from etcdpilot.model.knowledge import Known
 from etcdpilot.model.state.member_state import Port
 from etcdpilot.observing.members.member_status import ANSWER_SECONDS, CROSSINGS, entries_in
-from etcdpilot.observing.probes.metrics import (
+from etcdpilot.observing.probes.http_pages import (
     context_of,
     metrics_at,
     page,

@@ -13,16 +13,16 @@ from etcdpilot.etcd.endpoints import Endpoint
 from etcdpilot.etcd.http_session import HttpResponse, HttpSession
 from etcdpilot.etcd.transport.probe_deadlines import scaled
 from etcdpilot.model.knowledge import Known, Unknown
-from etcdpilot.model.reports.client_paths import HttpApis
+from etcdpilot.model.reports.client_path_results import HttpApis
 from etcdpilot.model.reports.evidence import (
     MemberEvidence,
     MemberMetrics,
 )
-from etcdpilot.observing.members.client_paths import http_apis
+from etcdpilot.observing.members.client_path_probes import http_apis
 from etcdpilot.observing.members.member_status import (
     LONGEST_SECONDS,
 )
-from etcdpilot.observing.probes.metrics import (
+from etcdpilot.observing.probes.http_pages import (
     ahead_by,
     context_of,
     page,

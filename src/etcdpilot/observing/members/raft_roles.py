@@ -122,7 +122,7 @@ async def note_role_in_metrics(
     endpoint: Endpoint, status: MemberStatus, connection: ClusterConnection
 ) -> None:
     """Note whether the metrics show a learner, of a member whose status has shown a voter."""
-    from etcdpilot.observing.probes.metrics import metrics_at  # with TLS and HTTP
+    from etcdpilot.observing.probes.http_pages import metrics_at  # with TLS and HTTP
 
     metrics = await metrics_at(endpoint, connection, scaled(SECONDS))
     is_hidden = False

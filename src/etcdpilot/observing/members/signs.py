@@ -22,7 +22,7 @@ from etcdpilot.model.state.recorded_state import RecordedState
 from etcdpilot.model.unreachable import NoAnswer
 
 if TYPE_CHECKING:
-    from etcdpilot.model.state.entrances import Entrance, Sighting
+    from etcdpilot.model.state.indirect_endpoints import Entrance, Sighting
 
 Hosts = tuple[tuple[str, Known[HostObservation] | Unknown], ...]
 NO_READ = Unknown("it answered no linearizable read")

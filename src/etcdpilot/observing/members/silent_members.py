@@ -18,16 +18,16 @@ from etcdpilot.model.knowledge import Known, Unknown
 from etcdpilot.model.reports.evidence import MemberEvidence, MemberMetrics
 from etcdpilot.model.state.member_state import Port, Signs
 from etcdpilot.model.unreachable import NoAnswer
-from etcdpilot.observing.members.entrances import metrics_behind, recognise
+from etcdpilot.observing.members.entrance_probes import metrics_behind, recognise
 from etcdpilot.observing.members.member_status import ANSWER_SECONDS, read_a_key, time_to_answer
 from etcdpilot.observing.members.signs import with_sighting
-from etcdpilot.observing.probes.metrics import metrics_at
+from etcdpilot.observing.probes.http_pages import metrics_at
 
 if TYPE_CHECKING:
     from etcdpilot.model.etcd.answers import MemberEntry
     from etcdpilot.model.spec.cluster import Roster
-    from etcdpilot.model.state.entrances import Entrance, Sighting
-    from etcdpilot.observing.members.entrances import Entries
+    from etcdpilot.model.state.indirect_endpoints import Entrance, Sighting
+    from etcdpilot.observing.members.entrance_probes import Entries
 
 NOT_ONE_BY_ONE = Unknown("the members cannot be reached one by one from here")
 
@@ -125,7 +125,7 @@ async def with_peer_listeners(
     running = [x for x in members if x.entry and (x.answers or x.signs.peer_port is Port.RESPONDS)]
     if len(running) < 2 or not is_any_isolated(running):
         return list(members)
-    from etcdpilot.observing.probes.peers import peer_listener
+    from etcdpilot.observing.probes.peer_ports import peer_listener
 
     async def with_listener(member: MemberEvidence) -> MemberEvidence:
         """Add what this member's peer port shows, if it runs and can be probed from here."""
@@ -158,7 +158,7 @@ def with_connections(member: MemberEvidence, endpoint: Endpoint | None) -> Membe
         or not is_hanging(member)
     ):
         return member
-    from etcdpilot.observing.installed.consumers import is_here
+    from etcdpilot.observing.installed.local_consumers import is_here
     from etcdpilot.observing.probes.sockets import connections_at
 
     if DETOURS or not is_here(endpoint.host):  # with --host, even 127.0.0.1 is another machine

@@ -23,7 +23,7 @@ from etcdpilot.model.state.installed import InstalledMember
 from etcdpilot.observing.installed.own_machine import client_pair, is_web_url
 from etcdpilot.observing.pods.pod_settings import PodSettings, StoredValue, content_of
 from etcdpilot.pki.certificate_parser import read_certificate
-from etcdpilot.pki.checks import covers
+from etcdpilot.pki.usage_checks import covers
 
 TRUE = ("true", "1", "t")
 

@@ -8,7 +8,7 @@ from etcdpilot.hosts.scripts.failed_start_scripts import RunScript
 from etcdpilot.hosts.setup.measurements import KNOCK
 from etcdpilot.model.addresses import MemberUrl
 from etcdpilot.model.errors import HostFailed
-from etcdpilot.model.reports.connections import LostMemberProbes
+from etcdpilot.model.reports.reachability import LostMemberProbes
 
 KNOCK_SECONDS = 2.0
 

@@ -24,7 +24,7 @@ from etcdpilot.hosts.scripts.script_output import answers
 from etcdpilot.hosts.setup.measurements import FIREWALL, KNOCK, measured
 from etcdpilot.model.addresses import THIS_MACHINE, MemberUrl, is_own_machine
 from etcdpilot.model.errors import HostFailed
-from etcdpilot.model.reports.connections import PortAccess, PortReach
+from etcdpilot.model.reports.reachability import PortAccess, PortReach
 from etcdpilot.model.sentences import clean
 
 # $1 the port, $2 a process in the member's network if that is not the host's.

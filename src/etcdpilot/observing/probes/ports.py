@@ -21,7 +21,7 @@ from etcdpilot.model.etcd.answers import MemberEntry
 from etcdpilot.model.etcd.versions import PATTERN as RELEASE
 from etcdpilot.model.state.locks import printable
 from etcdpilot.model.state.member_state import Port
-from etcdpilot.observing.probes.metrics import HEX_ID
+from etcdpilot.observing.probes.http_pages import HEX_ID
 
 ACCEPT_SECONDS = 0.5
 NO_TLS = ("WRONG_VERSION_NUMBER", "RECORD_LAYER_FAILURE")  # OpenSSL's names

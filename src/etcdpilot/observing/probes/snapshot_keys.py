@@ -29,7 +29,7 @@ if TYPE_CHECKING:
     import sqlite3
     from pathlib import Path
 
-    from etcdpilot.etcd.api.snapshots import SnapshotStream
+    from etcdpilot.etcd.api.snapshot_stream import SnapshotStream
 
 Measure = Callable[[KeyValue | pb.KeyValue], int]
 USE_RANGE_READS = (ClusterFailed, Corrupt, ImportError)  # some Pythons lack sqlite3

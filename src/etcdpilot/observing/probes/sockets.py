@@ -11,7 +11,7 @@ from pathlib import Path
 
 from msgspec import Struct
 
-from etcdpilot.model.reports.connections import OpenConnections
+from etcdpilot.model.reports.reachability import OpenConnections
 
 PROC = Path("/proc")
 # States in /proc/net/tcp. A connection that the client has closed takes a file until etcd does too.

@@ -12,7 +12,7 @@ from etcdpilot.files.atomic_writes import writing
 from etcdpilot.hosts.data_directory.local_copy import copy_without_links, is_unchanged
 from etcdpilot.hosts.data_directory.wal_extent import has_entry, log_end
 from etcdpilot.libs.wal.entries import WalEntries, entries_in
-from etcdpilot.libs.wal.v2_keys import v2_keys_in
+from etcdpilot.libs.wal.v2_writes import v2_keys_in
 from etcdpilot.model.reports.raft_logs import RaftLog
 from etcdpilot.model.reports.starts import DataReport, ListedFile, MemberLocation
 from etcdpilot.model.state.installed import LogSource

@@ -32,7 +32,7 @@ from etcdpilot.model.state.installed import LogSource
 from etcdpilot.observing.probes.sockets import busiest_listener, open_connections
 from etcdpilot.observing.starts.container_endings import container_crash
 from etcdpilot.observing.starts.log_endings import log_report, plain_lines
-from etcdpilot.observing.starts.units import journal_report, unit_report
+from etcdpilot.observing.starts.unit_properties import journal_report, unit_report
 
 if TYPE_CHECKING:
     from etcdpilot.model.reports.member_blocks import MemberBlock

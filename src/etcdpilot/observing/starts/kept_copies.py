@@ -28,7 +28,7 @@ from etcdpilot.model.etcd.answers import MemberEntry
 from etcdpilot.model.knowledge import Known
 from etcdpilot.model.reports.copies import CopyContent, CopyStorage, DataCopy
 from etcdpilot.model.reports.kept_copies import KeptPlace
-from etcdpilot.model.reports.past_data import DataStart, Descent
+from etcdpilot.model.reports.past_data_signs import DataStart, Descent
 from etcdpilot.model.reports.starts import MemberLocation
 from etcdpilot.observing.starts.data_damage import BoltPieces, ReadPiece
 from etcdpilot.observing.starts.data_files import in_pieces

@@ -8,7 +8,7 @@ from google_crc32c import value as crc32c
 
 from etcdpilot.hosts.scripts.failed_start_scripts import BLOCK
 from etcdpilot.libs.key_value import KeyValue
-from etcdpilot.libs.replay.keys import Doubt, KeyRange, LiveKey, is_within
+from etcdpilot.libs.replay.key_requests import Doubt, KeyRange, LiveKey, is_within
 from etcdpilot.libs.replay.machine import StateMachine, UnknownRequest
 from etcdpilot.libs.snapshot.bbolt import BoltFile
 from etcdpilot.libs.snapshot.mvcc import KEYS, Revisions, read_revisions, records

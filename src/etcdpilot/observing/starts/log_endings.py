@@ -12,7 +12,13 @@ from etcdpilot.libs.log_formats import unwrap
 from etcdpilot.libs.systemd_failures import failure_in
 from etcdpilot.model.reports.starts import Crash, LogReport, StartFault
 from etcdpilot.model.sentences import clean
-from etcdpilot.observing.starts.causes import LONGEST, Outlook, cause_of, printable_line, words_of
+from etcdpilot.observing.starts.logged_causes import (
+    LONGEST,
+    Outlook,
+    cause_of,
+    printable_line,
+    words_of,
+)
 
 
 class AnyPattern:

@@ -26,7 +26,7 @@ from etcdpilot.model.reports.member_blocks import (
 from etcdpilot.model.reports.starts import StartEvidence
 from etcdpilot.observing.starts.log_endings import NEXT_RUN, plain_lines
 from etcdpilot.observing.starts.log_excerpts import TimedText, excerpt_of, last_error
-from etcdpilot.observing.starts.units import journal_messages, properties_in
+from etcdpilot.observing.starts.unit_properties import journal_messages, properties_in
 
 SHORTLY = timedelta(hours=1)  # before the first failure
 STEADY = timedelta(minutes=1)  # a manager that has run for less may be crash-looping

@@ -6,7 +6,7 @@ from datetime import datetime, timedelta
 
 from etcdpilot.catalog.log_summary import LogSummary, safe_line
 from etcdpilot.catalog.lookup import MessageKind
-from etcdpilot.hosts.scripts.inventory import OWN_KILL
+from etcdpilot.hosts.scripts.etcd_search import OWN_KILL
 from etcdpilot.hosts.scripts.uninstall import END_OF_LOG
 from etcdpilot.libs.log_formats import LogTime, parse_record, parse_time, unwrap
 from etcdpilot.model.reports.logs import LogEvent

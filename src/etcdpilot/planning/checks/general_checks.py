@@ -19,18 +19,21 @@ from etcdpilot.model.state.upgrade_first import workable
 from etcdpilot.model.steps.member_steps import PromoteLearner
 from etcdpilot.model.steps.step_facts import DataEffect, Trait
 from etcdpilot.model.steps.steps import StartMembers, Step
-from etcdpilot.planning.checks.adopted import program_warnings, static_pod_refusals
+from etcdpilot.planning.checks.adopted_checks import program_warnings, static_pod_refusals
 from etcdpilot.planning.checks.clocks import late_clock_refusals
-from etcdpilot.planning.checks.data import empty_restart_refusals
-from etcdpilot.planning.checks.failover import with_failover_paused, with_held_patroni_started
-from etcdpilot.planning.checks.learners import (
+from etcdpilot.planning.checks.data_checks import empty_restart_refusals
+from etcdpilot.planning.checks.failover_checks import (
+    with_failover_paused,
+    with_held_patroni_started,
+)
+from etcdpilot.planning.checks.learner_checks import (
     learner_support_refusals,
     promotion_refusals,
     upgrade_first,
 )
 from etcdpilot.planning.checks.lifetimes import expiry_refusals, reload_warnings
-from etcdpilot.planning.checks.nodes import node_refusals, with_control_plane
-from etcdpilot.planning.checks.ownership import (
+from etcdpilot.planning.checks.node_checks import node_refusals, with_control_plane
+from etcdpilot.planning.checks.ownership_checks import (
     foreign_cluster_refusals,
     ownership_refusals,
     unreachable_host_refusals,
@@ -54,7 +57,7 @@ from etcdpilot.planning.checks.stops import (
 )
 from etcdpilot.planning.checks.suspects import suspect_refusals
 from etcdpilot.planning.checks.systems import NEEDING, system_refusals, with_services_tried
-from etcdpilot.planning.checks.versions import processor_refusals
+from etcdpilot.planning.checks.version_checks import processor_refusals
 
 Steps = tuple[Step, ...]
 CheckName = Literal[
@@ -208,7 +211,7 @@ def with_safe_advice(plan: Plan, inputs: PlanningInput) -> Plan:
     """
     if not plan.advises_steps_by_hand:
         return plan
-    from etcdpilot.planning.checks.printed_steps import with_judged_advice  # few plans need it
+    from etcdpilot.planning.checks.manual_step_checks import with_judged_advice  # few plans need it
 
     return with_judged_advice(plan, inputs)
 

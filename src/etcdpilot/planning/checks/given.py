@@ -24,8 +24,8 @@ from etcdpilot.model.state.recorded_state import RecordedState
 from etcdpilot.model.steps.certificate_steps import CreateAuthorities
 from etcdpilot.model.steps.steps import Step
 from etcdpilot.model.units import time_text
-from etcdpilot.planning.checks.files import differing
-from etcdpilot.planning.checks.signers import signer_refusals, signer_warnings
+from etcdpilot.planning.checks.file_differences import differing
+from etcdpilot.planning.checks.signer_checks import signer_refusals, signer_warnings
 
 UNTOUCHED = "Nothing was changed."
 

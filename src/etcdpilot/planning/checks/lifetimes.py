@@ -22,11 +22,11 @@ from etcdpilot.model.state.recorded_state import RecordedState
 from etcdpilot.model.steps.member_steps import RemoveMember
 from etcdpilot.model.steps.step_facts import Trait, hosts_with_trait
 from etcdpilot.model.steps.steps import Step, WriteFiles, certified_members
-from etcdpilot.planning.checks.adopted import expired_peer_refusals, is_untouched
-from etcdpilot.planning.checks.certificates import authority_names, ends
+from etcdpilot.planning.checks.adopted_checks import expired_peer_refusals, is_untouched
+from etcdpilot.planning.checks.certificate_needs import authority_names, ends
 from etcdpilot.planning.checks.clocks import TOLERANCE, clocks
-from etcdpilot.planning.checks.files import with_files, without
-from etcdpilot.planning.checks.last_runs import running_releases
+from etcdpilot.planning.checks.file_differences import with_files, without
+from etcdpilot.planning.checks.running_releases import running_releases
 from etcdpilot.rendering.process_options import options_in_force
 
 ABOUT_TO_EXPIRE = "their certificates are about to expire"

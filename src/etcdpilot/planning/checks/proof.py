@@ -30,7 +30,7 @@ from etcdpilot.model.steps.space_steps import DisarmNoSpace
 from etcdpilot.model.steps.step_facts import Trait
 from etcdpilot.model.steps.steps import Step
 from etcdpilot.model.unreachable import NoAnswer
-from etcdpilot.planning.checks.adopted import expired_originals, renewing_originals
+from etcdpilot.planning.checks.adopted_checks import expired_originals, renewing_originals
 
 GET_CLOSER = Remedy(
     "Run this on a machine that reaches the client URL of every member, or pass a separate endpoint "

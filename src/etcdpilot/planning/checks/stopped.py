@@ -10,7 +10,7 @@ from etcdpilot.model.state.observation import HostObservation
 from etcdpilot.model.steps.member_steps import AddLearner
 from etcdpilot.model.steps.step_facts import Trait, hosts_changed_by
 from etcdpilot.model.steps.steps import StartMembers, Step
-from etcdpilot.planning.checks.data import lost_data, once_others_run
+from etcdpilot.planning.checks.data_checks import lost_data, once_others_run
 
 
 def is_started(wanted: ClusterSpec, host: HostObservation) -> bool:

@@ -13,9 +13,9 @@ from etcdpilot.model.state.observation import Machine
 from etcdpilot.model.steps.adoption_steps import TryServices
 from etcdpilot.model.steps.step_facts import Trait, hosts_changed_by, hosts_with_trait
 from etcdpilot.model.steps.steps import InstallBinaries, Step, WriteFiles
-from etcdpilot.planning.checks.adopted import is_as_found
-from etcdpilot.planning.checks.data import data_elsewhere
-from etcdpilot.planning.checks.files import lasting_lines, setting_lines
+from etcdpilot.planning.checks.adopted_checks import is_as_found
+from etcdpilot.planning.checks.data_checks import data_elsewhere
+from etcdpilot.planning.checks.file_differences import lasting_lines, setting_lines
 from etcdpilot.platforms.registry import platform_of
 from etcdpilot.rendering.process_options import options_in_force
 

@@ -13,15 +13,15 @@ from etcdpilot.model.steps.member_steps import RemoveMember
 from etcdpilot.model.steps.step_facts import Trait
 from etcdpilot.model.steps.steps import Step
 from etcdpilot.planning.checks import lifetimes
-from etcdpilot.planning.checks.certificates import (
+from etcdpilot.planning.checks.certificate_needs import (
     open_peer_refusals,
     source_refusals,
     source_warnings,
     unaccepted_peer_refusals,
 )
 from etcdpilot.planning.checks.clocks import late_clock_warnings
-from etcdpilot.planning.checks.data import data_refusals, lost_warnings, place_warnings
-from etcdpilot.planning.checks.files import option_refusals
+from etcdpilot.planning.checks.data_checks import data_refusals, lost_warnings, place_warnings
+from etcdpilot.planning.checks.file_differences import option_refusals
 from etcdpilot.planning.checks.general_checks import plan_of
 from etcdpilot.planning.checks.given import (
     given_refusals,
@@ -30,31 +30,31 @@ from etcdpilot.planning.checks.given import (
     kept_key_warnings,
     leaked_key_warnings,
 )
-from etcdpilot.planning.checks.ownership import unreachable_refusals, unseen_warnings
-from etcdpilot.planning.checks.revocations import unenforced_refusals
+from etcdpilot.planning.checks.ownership_checks import unreachable_refusals, unseen_warnings
+from etcdpilot.planning.checks.revocation_checks import unenforced_refusals
 from etcdpilot.planning.checks.scattered import new_address_refusals
 from etcdpilot.planning.checks.stops import deleted_data_warnings
 from etcdpilot.planning.checks.systems import read_only_refusals, unfit_system_refusals
-from etcdpilot.planning.checks.versions import version_refusals
-from etcdpilot.planning.commands import up
-from etcdpilot.planning.commands.space import disarm_steps
+from etcdpilot.planning.checks.version_checks import version_refusals
+from etcdpilot.planning.commands import up_plan
+from etcdpilot.planning.commands.space_plans import disarm_steps
 from etcdpilot.planning.converge import new_cluster
-from etcdpilot.planning.converge.consumer_restarts import with_held_patroni_retried
-from etcdpilot.planning.converge.consumers import (
+from etcdpilot.planning.converge.consumer_changes import (
     consumer_changes,
     consumer_refusals,
     consumer_warnings,
     with_consumers,
 )
-from etcdpilot.planning.converge.differences import file_changes
+from etcdpilot.planning.converge.consumer_restart_order import with_held_patroni_retried
 from etcdpilot.planning.converge.encryption import (
     first_renewal,
     tls_migration_refusals,
     tls_migration_warnings,
 )
 from etcdpilot.planning.converge.existing_cluster import change_steps, drift_warnings
-from etcdpilot.planning.converge.kubeadm_config import kubeadm_updates, kubeadm_warnings
-from etcdpilot.planning.converge.membership import (
+from etcdpilot.planning.converge.file_diffs import file_changes
+from etcdpilot.planning.converge.kubeadm_endpoints import kubeadm_updates, kubeadm_warnings
+from etcdpilot.planning.converge.membership_refusals import (
     ABSENT,
     changes_client_urls,
     client_warnings,
@@ -68,19 +68,19 @@ from etcdpilot.planning.converge.repair_first import (
     repair_first,
     without_failed_successors,
 )
-from etcdpilot.planning.converge.returned import (
+from etcdpilot.planning.converge.returned_member_stops import (
     once_set_aside,
     returned_refusals,
     returned_warnings,
     set_aside_steps,
 )
-from etcdpilot.planning.converge.schedule import (
+from etcdpilot.planning.converge.snapshot_timers import (
     schedule_warnings,
     timers_last,
     with_member_schedules,
 )
-from etcdpilot.planning.converge.users import user_refusals, user_warnings, with_users
-from etcdpilot.planning.converge.watches import watch_warnings, with_watches_ended
+from etcdpilot.planning.converge.user_changes import user_refusals, user_warnings, with_users
+from etcdpilot.planning.converge.watch_restarts import watch_warnings, with_watches_ended
 
 
 def plan(
@@ -96,7 +96,7 @@ def plan(
     if without_steps.refusals:  # for example, the hosts belong to another cluster
         return without_steps
     if inputs.wanted.abilities.follows_manager:
-        from etcdpilot.planning.commands.kubeadm import upkeep_plan
+        from etcdpilot.planning.commands.kubeadm_plans import upkeep_plan
 
         return upkeep_plan(inputs)
     return converging_plan(inputs, waived, ends_watches=ends_watches)
@@ -123,7 +123,7 @@ def converging_plan(
     if unreachable := missing_host_refusals(inputs):
         return plan_of(inputs, refusals=(*unreachable, *new_system_refusals(inputs)))
     refusals = last_refusals(inputs, steps, waived)
-    opt_outs = up.opt_outs_of_a_move(inputs)
+    opt_outs = up_plan.opt_outs_of_a_move(inputs)
     steps = timers_last(with_watches_ended(inputs, steps, resumes=ends_watches, without=opt_outs))
     cautions = chain(warnings(inputs, steps), watch_warnings(inputs, steps, resumes=ends_watches))
     planned = plan_of(inputs, steps, refusals, cautions, without=opt_outs)
@@ -131,7 +131,7 @@ def converging_plan(
     if WHOLE in waived and inputs.has_formed and not planned.refusals:
         planned = before_other_removals(on_members, inputs) or planned
     planned = repair_first(planned, inputs)
-    planned = up.before_member_list(planned, inputs)
+    planned = up_plan.before_member_list(planned, inputs)
     return with_differences(planned, inputs, steps)
 
 
@@ -179,10 +179,12 @@ def preliminary_plan(inputs: PlanningInput) -> Plan | None:
         return None
     if renewal := first_renewal(inputs):
         return renewal
-    if up.would_not_meet(inputs):
-        starting = up.start_plan(up.at_old_addresses(inputs))
+    if up_plan.would_not_meet(inputs):
+        starting = up_plan.start_plan(up_plan.at_old_addresses(inputs))
         if starting.steps:
-            return replace(starting, warnings=(*starting.warnings, up.STARTS_FIRST), continues=True)
+            return replace(
+                starting, warnings=(*starting.warnings, up_plan.STARTS_FIRST), continues=True
+            )
     if refusals := tuple(new_address_refusals(inputs)):
         return plan_of(inputs, refusals=refusals)
     return None

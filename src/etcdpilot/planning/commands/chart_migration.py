@@ -18,7 +18,7 @@ from etcdpilot.model.steps.steps import SaveSnapshot, Step
 from etcdpilot.planning.checks.general_checks import plan_of
 from etcdpilot.planning.checks.given import given_refusals
 from etcdpilot.planning.checks.old_chart import in_chart
-from etcdpilot.planning.converge.members import membership_steps
+from etcdpilot.planning.converge.member_changes import membership_steps
 from etcdpilot.rendering.pods import pods_of, token_secret
 
 

@@ -23,8 +23,8 @@ from etcdpilot.model.steps.member_steps import AddLearner
 from etcdpilot.model.steps.steps import Step
 from etcdpilot.planning.checks.general_checks import OptOuts, plan_of
 from etcdpilot.planning.checks.proof import ROOM_TO_START
-from etcdpilot.planning.commands.external_members import unhealthy_refusals
-from etcdpilot.planning.converge.members import departure_of, hand_over, leads
+from etcdpilot.planning.commands.external_member_plans import unhealthy_refusals
+from etcdpilot.planning.converge.member_changes import departure_of, hand_over, leads
 from etcdpilot.planning.converge.rejoin import Joiner, rejoin_steps
 
 TRUE = ("1", "t", "true")

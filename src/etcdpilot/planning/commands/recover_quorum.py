@@ -20,8 +20,8 @@ from etcdpilot.model.sentences import listed
 from etcdpilot.model.state.member_state import Standing, majority
 from etcdpilot.model.state.observation import BEFORE_RESTORE
 from etcdpilot.model.unreachable import NoAnswer
-from etcdpilot.planning.checks.data import lost_data
-from etcdpilot.planning.checks.ownership import shared_reason, unreachable_by_cause
+from etcdpilot.planning.checks.data_checks import lost_data
+from etcdpilot.planning.checks.ownership_checks import shared_reason, unreachable_by_cause
 from etcdpilot.planning.checks.scattered import moved_members
 from etcdpilot.planning.checks.stops import deleted_volumes
 

@@ -38,19 +38,19 @@ from etcdpilot.model.steps.steps import (
     Step,
     WriteFiles,
 )
-from etcdpilot.planning.checks import nodes
-from etcdpilot.planning.checks.certificates import authority_steps
-from etcdpilot.planning.checks.data import set_aside
-from etcdpilot.planning.checks.files import all_changes
+from etcdpilot.planning.checks import node_checks
+from etcdpilot.planning.checks.certificate_needs import authority_steps
+from etcdpilot.planning.checks.data_checks import set_aside
+from etcdpilot.planning.checks.file_differences import all_changes
 from etcdpilot.planning.checks.general_checks import OptOuts, plan_of
 from etcdpilot.planning.checks.stops import keeping_steps
 from etcdpilot.planning.commands.replace_data import Replacement, replace_data
 from etcdpilot.planning.commands.restore_refusals import RestoreInput, restore_refusals
 from etcdpilot.planning.commands.restore_warnings import restore_warnings
-from etcdpilot.planning.converge.consumer_restarts import with_consumer_restarts
-from etcdpilot.planning.converge.members import is_used_again, needs_binary, voting
-from etcdpilot.planning.converge.returned import set_aside_steps
-from etcdpilot.planning.converge.schedule import schedule_steps
+from etcdpilot.planning.converge.consumer_restart_order import with_consumer_restarts
+from etcdpilot.planning.converge.member_changes import is_used_again, needs_binary, voting
+from etcdpilot.planning.converge.returned_member_stops import set_aside_steps
+from etcdpilot.planning.converge.snapshot_timers import schedule_steps
 from etcdpilot.platforms.member_files import wanted_files
 from etcdpilot.rendering.options import InitialCluster
 
@@ -158,7 +158,7 @@ def replacement_of(inputs: RestoreInput) -> Replacement:
 def prerequisite_steps(inputs: RestoreInput, unplaced: tuple[str, ...]) -> Iterator[Step]:
     """Yield the steps that give the restored members CAs, valid certificates and etcd itself."""
     yield from authority_steps(inputs)
-    yield from nodes.renewal_steps(expired_certificates(inputs), nodes.EXPIRED)
+    yield from node_checks.renewal_steps(expired_certificates(inputs), node_checks.EXPIRED)
     hosts = inputs.observed.reachable
     lacking = tuple(name for name in unplaced if needs_binary(inputs.wanted, hosts[name]))
     if lacking:
@@ -186,12 +186,12 @@ def blocking_steps(
             yield set_aside(inputs.wanted, name, inputs.because)
 
 
-def expired_certificates(inputs: RestoreInput) -> nodes.Due:
+def expired_certificates(inputs: RestoreInput) -> node_checks.Due:
     """Return the expired certificates on the nodes of the restored members, by member.
 
     With them, these members or their API servers would not work.
     """
-    due = nodes.expired_on_nodes(inputs).items()
+    due = node_checks.expired_on_nodes(inputs).items()
     return {name: files for name, files in due if name in inputs.restore.members}
 
 

@@ -15,17 +15,17 @@ from etcdpilot.model.edits import SpecEdit
 from etcdpilot.model.etcd.space import DEFAULT_QUOTA, QUOTA_OPTION
 from etcdpilot.model.knowledge import Absent, Known
 from etcdpilot.model.plans.plans import PlanningInput, Refusal
-from etcdpilot.model.reports.room import quota_edits, roomy_quota
+from etcdpilot.model.reports.database_room import quota_edits, roomy_quota
 from etcdpilot.model.sentences import listed
 from etcdpilot.model.state.restore_record import Programs, Restore
-from etcdpilot.planning.checks import nodes
-from etcdpilot.planning.checks.data import foreign, of_somebody
+from etcdpilot.planning.checks import node_checks
+from etcdpilot.planning.checks.data_checks import foreign, of_somebody
 from etcdpilot.planning.checks.given import given_refusals
 from etcdpilot.planning.checks.new_data import NewData, NewMember, check_new_data, option_for
-from etcdpilot.planning.checks.ownership import shared_reason, unreachable_by_cause
+from etcdpilot.planning.checks.ownership_checks import shared_reason, unreachable_by_cause
 from etcdpilot.planning.checks.suspects import suspect_restore_refusals
 from etcdpilot.planning.commands.recover_quorum import nothing_to_recover
-from etcdpilot.planning.converge.consumers import reachable
+from etcdpilot.planning.converge.consumer_changes import reachable
 from etcdpilot.platforms.registry import platform_of
 from etcdpilot.rendering.consumer_settings import patroni_identity
 
@@ -55,7 +55,7 @@ class RestoreInput(PlanningInput, frozen=True, kw_only=True):
             for each in map(wanted.member, self.restore.members)
         )
         clients = unlisted_programs(self)
-        if nodes.control_planes(self):  # the plan stops and starts them
+        if node_checks.control_planes(self):  # the plan stops and starts them
             clients = replace(clients, kubernetes=False)
         without = {"peer URLs": "The cluster file is checked when it is read."}
         if self.begun or not self.recorded.formed:

@@ -13,14 +13,14 @@ from etcdpilot.model.sentences import listed
 from etcdpilot.model.spec.cluster import ClusterSpec
 from etcdpilot.model.state.restore_record import V2_IS_MISSING, RestoreSource
 from etcdpilot.model.state.upgrade_first import UPGRADE_FIRST
-from etcdpilot.planning.checks.certificates import authority_steps
-from etcdpilot.planning.checks.learners import upgrade_first
+from etcdpilot.planning.checks.certificate_needs import authority_steps
+from etcdpilot.planning.checks.learner_checks import upgrade_first
 from etcdpilot.planning.checks.scattered import moved_members
 from etcdpilot.planning.checks.stops import with_deleted_data
-from etcdpilot.planning.checks.versions import serving_v2
+from etcdpilot.planning.checks.version_checks import serving_v2
 from etcdpilot.planning.commands.restore_refusals import RestoreInput
-from etcdpilot.planning.converge.consumer_restarts import restart_warnings
-from etcdpilot.planning.converge.returned import returned_warnings
+from etcdpilot.planning.converge.consumer_restart_order import restart_warnings
+from etcdpilot.planning.converge.returned_member_stops import returned_warnings
 from etcdpilot.platforms.registry import platform_of
 
 

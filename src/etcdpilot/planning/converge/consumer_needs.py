@@ -21,8 +21,12 @@ from etcdpilot.model.spec.consumers import (
 from etcdpilot.model.spec.users import ROOT, Grant
 from etcdpilot.rendering import consumer_settings
 from etcdpilot.rendering.certificate_files import server_certificate
+from etcdpilot.rendering.consumer_connections import (
+    ConsumerAccess,
+    common_server_name,
+    has_only_names,
+)
 from etcdpilot.rendering.consumer_files import access_of
-from etcdpilot.rendering.consumers import ConsumerAccess, common_server_name, has_only_names
 
 
 def access_for(

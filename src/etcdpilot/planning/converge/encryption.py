@@ -20,13 +20,13 @@ from etcdpilot.model.state.observation import Observation
 from etcdpilot.model.state.rotation import RotationPhase
 from etcdpilot.model.steps.certificate_steps import IssueOperatorCertificate
 from etcdpilot.model.steps.steps import Step, WriteFiles
-from etcdpilot.planning.checks.certificates import authority_names, ends, operator_due
-from etcdpilot.planning.checks.data import data_elsewhere
-from etcdpilot.planning.checks.files import all_changes, with_files, without
+from etcdpilot.planning.checks.certificate_needs import authority_names, ends, operator_due
+from etcdpilot.planning.checks.data_checks import data_elsewhere
+from etcdpilot.planning.checks.file_differences import all_changes, with_files, without
 from etcdpilot.planning.checks.general_checks import plan_of
 from etcdpilot.planning.checks.lifetimes import is_ending, replaceable_files
-from etcdpilot.planning.converge.members import out_of_reach
-from etcdpilot.planning.converge.services import rolling_steps
+from etcdpilot.planning.converge.member_changes import out_of_reach
+from etcdpilot.planning.converge.service_order import rolling_steps
 from etcdpilot.platforms.member_files import last_certificates, wanted_files
 from etcdpilot.rendering.certificate_files import with_certificates
 from etcdpilot.rendering.process_options import options_in_force

@@ -17,16 +17,26 @@ from etcdpilot.model.state.observation import HostObservation, Observation
 from etcdpilot.model.state.recorded_state import LastRun
 from etcdpilot.model.steps.member_steps import MoveLeader, UpdateMember
 from etcdpilot.model.steps.steps import InstallBinaries, MoveData, Step, StopMembers, WriteFiles
-from etcdpilot.planning.checks.adopted import cannot_start_as_found, is_as_found
-from etcdpilot.planning.checks.certificates import authority_steps
-from etcdpilot.planning.checks.data import data_elsewhere, lost_data
-from etcdpilot.planning.checks.files import all_changes, without
-from etcdpilot.planning.checks.last_runs import as_it_was, behind, files_as_they_were, releases
+from etcdpilot.planning.checks.adopted_checks import cannot_start_as_found, is_as_found
+from etcdpilot.planning.checks.certificate_needs import authority_steps
+from etcdpilot.planning.checks.data_checks import data_elsewhere, lost_data
+from etcdpilot.planning.checks.file_differences import all_changes, without
 from etcdpilot.planning.checks.lifetimes import ABOUT_TO_EXPIRE, renewals_first, renewals_of_leaving
-from etcdpilot.planning.checks.versions import install_steps, preparing_steps
-from etcdpilot.planning.converge import encryption, services
-from etcdpilot.planning.converge.members import leftovers, membership_steps, needs_binary, voting
-from etcdpilot.planning.converge.revocations import revoking_steps, without_lists
+from etcdpilot.planning.checks.running_releases import (
+    as_it_was,
+    behind,
+    files_as_they_were,
+    releases,
+)
+from etcdpilot.planning.checks.version_checks import install_steps, preparing_steps
+from etcdpilot.planning.converge import encryption, service_order
+from etcdpilot.planning.converge.member_changes import (
+    leftovers,
+    membership_steps,
+    needs_binary,
+    voting,
+)
+from etcdpilot.planning.converge.revocation_changes import revoking_steps, without_lists
 from etcdpilot.platforms.registry import platform_of
 
 FILES_DIFFER = "the files on the host differ from the cluster file"
@@ -100,14 +110,14 @@ def change_steps(before: PlanningInput, *, only_starting: bool = False) -> Itera
     # 4. Do what needs no restart.
     yield from writes_without_restart(changes, reasons, observed)
     yield from installs_without_restart(wanted, reasons, observed)
-    yield from services.enable_steps(inputs)
+    yield from service_order.enable_steps(inputs)
     yield from (step for step in prepared if step not in joins_and_leaves)
 
     # 5. Restart members.
     if migrates:
         yield from restarts_with_tls_migration(inputs, changes, reasons)
     else:
-        yield from services.rolling_steps(inputs, changes, reasons)
+        yield from service_order.rolling_steps(inputs, changes, reasons)
 
 
 def without_untouched_adopted(
@@ -142,7 +152,7 @@ def restarts_with_tls_migration(
     leader = last_successor(transition) or inputs.handed_to
     inputs = replace(inputs, handed_to=leader)
     changes, crossings = encryption.steps_after_transition(changes, written, inputs)
-    restarts = services.rolling_steps(inputs, changes, reasons | crossings)
+    restarts = service_order.rolling_steps(inputs, changes, reasons | crossings)
     yield from (step for step in restarts if step not in transition)
 
 
@@ -159,7 +169,7 @@ def once_started(inputs: PlanningInput, old_runs: dict[str, LastRun]) -> Observa
             host = Known(host_once_started(host.value, old_runs[name]))
         hosts.append((name, host))
     membership = observed.membership
-    for step in services.start_steps(inputs):
+    for step in service_order.start_steps(inputs):
         membership = step.after(membership)
     etcd = observed.etcd
     if not isinstance(etcd.members, Known):
@@ -253,8 +263,8 @@ def start_stopped_members(
     if silent:
         yield WriteFiles(tuple(silent.items()), because=FILES_DIFFER)
     yield from stop_outdated(inputs, silent, old_runs)
-    yield from services.installs_of_leaving(inputs)
-    yield from services.start_steps(inputs)
+    yield from service_order.installs_of_leaving(inputs)
+    yield from service_order.start_steps(inputs)
     yield from later
 
 
@@ -268,7 +278,7 @@ def stop_outdated(
     outdated: dict[str, list[str]] = {}  # by reason
     for member in inputs.wanted.members:
         name = member.name
-        if not services.is_silent(member, inputs.observed):
+        if not service_order.is_silent(member, inputs.observed):
             continue
         member_inputs = inputs
         if name in old_runs:
@@ -289,9 +299,11 @@ def reason_to_stop(inputs: PlanningInput, name: str, changed: tuple[FileSpec, ..
         return ""
     if name in data_elsewhere(inputs.wanted, inputs.observed):
         return ""
-    if any(services.is_authority(file) for file in changed) or services.newer_bundle(inputs, name):
+    if any(service_order.is_authority(file) for file in changed) or service_order.newer_bundle(
+        inputs, name
+    ):
         return "etcd reads CAs only when it starts"
-    return services.reason_to_restart(inputs, name, changed)
+    return service_order.reason_to_restart(inputs, name, changed)
 
 
 def writes_without_restart(
@@ -331,7 +343,7 @@ def restart_reasons(inputs: PlanningInput, changes: Files) -> dict[str, str]:
     for name in inputs.observed.reachable:
         state = inputs.observed.membership.state_of(name)
         if name in inputs.wanted.names and state in (MemberState.VOTING, MemberState.LEARNING):
-            reasons[name] = services.reason_to_restart(inputs, name, changes.get(name, ()))
+            reasons[name] = service_order.reason_to_restart(inputs, name, changes.get(name, ()))
     return {name: reason for name, reason in reasons.items() if reason}
 
 

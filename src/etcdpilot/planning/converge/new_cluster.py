@@ -10,11 +10,11 @@ from etcdpilot.model.state.membership import MemberState
 from etcdpilot.model.state.observation import HostObservation, Observation
 from etcdpilot.model.steps.step_facts import HAS_FORMED
 from etcdpilot.model.steps.steps import StartMembers, Step, StopMembers, WriteFiles
-from etcdpilot.planning.checks.certificates import authority_steps
-from etcdpilot.planning.checks.data import set_aside
-from etcdpilot.planning.checks.files import all_changes, without
-from etcdpilot.planning.checks.versions import install_steps
-from etcdpilot.planning.converge.services import enable_steps
+from etcdpilot.planning.checks.certificate_needs import authority_steps
+from etcdpilot.planning.checks.data_checks import set_aside
+from etcdpilot.planning.checks.file_differences import all_changes, without
+from etcdpilot.planning.checks.version_checks import install_steps
+from etcdpilot.planning.converge.service_order import enable_steps
 from etcdpilot.platforms.member_files import wanted_files
 from etcdpilot.rendering.options import initial_cluster, member_options
 from etcdpilot.rendering.process_options import options_in_force

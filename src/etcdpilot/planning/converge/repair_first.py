@@ -20,18 +20,18 @@ from etcdpilot.model.spec.cluster import Directory, TlsMode
 from etcdpilot.model.state.membership import MemberState
 from etcdpilot.model.steps.member_steps import MoveLeader, PromoteLearner, RemoveMember
 from etcdpilot.model.steps.steps import Step
-from etcdpilot.planning.checks.data import crashing_members, lost_data
+from etcdpilot.planning.checks.data_checks import crashing_members, lost_data
 from etcdpilot.planning.checks.general_checks import plan_of
-from etcdpilot.planning.checks.last_runs import running_releases
-from etcdpilot.planning.checks.versions import version_refusals
+from etcdpilot.planning.checks.running_releases import running_releases
+from etcdpilot.planning.checks.version_checks import version_refusals
 from etcdpilot.planning.converge.encryption import (
     PeerScheme,
     needs_tls_migration,
     peer_schemes,
     tls_migration_refusals,
 )
-from etcdpilot.planning.converge.members import leave
-from etcdpilot.planning.converge.membership import removal_warnings
+from etcdpilot.planning.converge.member_changes import leave
+from etcdpilot.planning.converge.membership_refusals import removal_warnings
 
 WHOLE = "whole"  # if waived, a plan may end with its repair although the rest would be safe
 REPAIR_FIRST = "These steps only deal with members that are down or missing. The other changes are planned afterwards."

@@ -13,13 +13,13 @@ from etcdpilot.model.steps.consumer_steps import UpdateConsumer
 from etcdpilot.model.steps.member_steps import RemoveMember
 from etcdpilot.model.steps.step_facts import Trait
 from etcdpilot.model.steps.steps import InstallBinaries, Step, WriteFiles, changes_running_member
-from etcdpilot.planning.checks.files import setting_lines
+from etcdpilot.planning.checks.file_differences import setting_lines
 from etcdpilot.planning.checks.general_checks import plan_of
-from etcdpilot.planning.checks.last_runs import running_releases
 from etcdpilot.planning.checks.outdated import edit_lines
-from etcdpilot.planning.converge.members import voting
-from etcdpilot.planning.converge.users import user_warnings
-from etcdpilot.planning.converge.watches import watch_warnings, without_watch_restarts
+from etcdpilot.planning.checks.running_releases import running_releases
+from etcdpilot.planning.converge.member_changes import voting
+from etcdpilot.planning.converge.user_changes import user_warnings
+from etcdpilot.planning.converge.watch_restarts import watch_warnings, without_watch_restarts
 
 ACCESS = "`repair` changes no users or roles."
 

@@ -30,7 +30,7 @@ from etcdpilot.model.reports.histories import at_stake, sides_of
 from etcdpilot.model.reports.member_view import HostAccess, name_at
 from etcdpilot.model.reports.raft_logs import Relation
 from etcdpilot.planning.commands.recover_quorum import members_with_former_data
-from etcdpilot.planning.converge.returned import returned_names
+from etcdpilot.planning.converge.returned_member_stops import returned_names
 from etcdpilot.planning.repair.faults import faults_in
 from etcdpilot.planning.repair.member_verdicts import MemberJudge, PlatformFacts, Tried
 

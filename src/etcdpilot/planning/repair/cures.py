@@ -21,40 +21,40 @@ from etcdpilot.model.state.membership import MemberState
 from etcdpilot.model.steps.member_steps import PromoteLearner
 from etcdpilot.model.steps.step_facts import Trait
 from etcdpilot.model.steps.steps import StartMembers, Step, WriteFiles
-from etcdpilot.planning.checks.certificates import authority_steps, unaccepted_peer_refusals
-from etcdpilot.planning.checks.data import data_refusals
-from etcdpilot.planning.checks.files import all_changes
+from etcdpilot.planning.checks.certificate_needs import authority_steps, unaccepted_peer_refusals
+from etcdpilot.planning.checks.data_checks import data_refusals
+from etcdpilot.planning.checks.file_differences import all_changes
 from etcdpilot.planning.checks.general_checks import plan_of
 from etcdpilot.planning.checks.given import given_refusals, installed_refusals
-from etcdpilot.planning.checks.last_runs import missing_release_refusals
 from etcdpilot.planning.checks.lifetimes import untrusted_refusals
-from etcdpilot.planning.checks.ownership import unreachable_refusals
-from etcdpilot.planning.checks.versions import version_refusals
+from etcdpilot.planning.checks.ownership_checks import unreachable_refusals
+from etcdpilot.planning.checks.running_releases import missing_release_refusals
+from etcdpilot.planning.checks.version_checks import version_refusals
 from etcdpilot.planning.commands.apply import converging_plan, preliminary_plan, with_differences
-from etcdpilot.planning.commands.rotation import LEAF, files_of_kind
-from etcdpilot.planning.commands.up import opt_outs_of_a_move
+from etcdpilot.planning.commands.rotation_plan import LEAF, files_of_kind
+from etcdpilot.planning.commands.up_plan import opt_outs_of_a_move
 from etcdpilot.planning.converge.encryption import needs_tls_migration, tls_migration_refusals
 from etcdpilot.planning.converge.existing_cluster import change_steps
-from etcdpilot.planning.converge.members import (
+from etcdpilot.planning.converge.member_changes import (
     OwnJoiner,
     departure_of,
     learners_to_add_again,
     voting,
     without_member,
 )
-from etcdpilot.planning.converge.membership import (
+from etcdpilot.planning.converge.membership_refusals import (
     client_warnings,
     occupied_host_refusals,
     removal_warnings,
 )
 from etcdpilot.planning.converge.rejoin import rejoin_steps
-from etcdpilot.planning.converge.returned import (
+from etcdpilot.planning.converge.returned_member_stops import (
     returned_refusals,
     returned_warnings,
     set_aside_steps,
 )
-from etcdpilot.planning.converge.revocations import rewriting_steps
-from etcdpilot.planning.converge.services import enable_steps
+from etcdpilot.planning.converge.revocation_changes import rewriting_steps
+from etcdpilot.planning.converge.service_order import enable_steps
 
 OF_MEMBERS = (Cure.REMOVE, Cure.REJOIN, Cure.REPLACE_HOST, Cure.PROMOTE)
 

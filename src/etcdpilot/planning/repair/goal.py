@@ -13,10 +13,10 @@ from etcdpilot.model.etcd.answers import AlarmType
 from etcdpilot.model.member_refs import plain_name, retired
 from etcdpilot.model.plans.plans import PlanningInput
 from etcdpilot.model.state.generations import AppliedFile, SettingChange, Settings
-from etcdpilot.planning.checks.files import lasting_lines, setting_lines
-from etcdpilot.planning.checks.last_runs import releases
+from etcdpilot.planning.checks.file_differences import lasting_lines, setting_lines
 from etcdpilot.planning.checks.outdated import applied_settings, differences
-from etcdpilot.planning.converge.services import differing_options
+from etcdpilot.planning.checks.running_releases import releases
+from etcdpilot.planning.converge.service_order import differing_options
 
 VERSION = "etcd.version"
 RELEASE = re.compile(r"etcd\.(version|source)\b")

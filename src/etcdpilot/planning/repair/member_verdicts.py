@@ -15,9 +15,9 @@ from etcdpilot.model.reports.raft_logs import Relation
 from etcdpilot.model.reports.starts import Probe
 from etcdpilot.model.state.installed import InstalledMember
 from etcdpilot.model.state.member_state import Standing
-from etcdpilot.planning.checks.data import can_start, lost_data
+from etcdpilot.planning.checks.data_checks import can_start, lost_data
 from etcdpilot.planning.checks.scattered import moved_members, new_address_refusals
-from etcdpilot.planning.converge.membership import is_added_by_others
+from etcdpilot.planning.converge.membership_refusals import is_added_by_others
 from etcdpilot.planning.repair.faults import WITHOUT_CAUSE, faults_in, have_all_moved
 
 

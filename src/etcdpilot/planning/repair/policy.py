@@ -25,9 +25,9 @@ from etcdpilot.model.state.membership import MemberState
 from etcdpilot.model.steps.member_steps import RemoveMember
 from etcdpilot.model.steps.step_facts import Trait
 from etcdpilot.model.steps.steps import Step
-from etcdpilot.planning.checks.data import lost_data
+from etcdpilot.planning.checks.data_checks import lost_data
 from etcdpilot.planning.checks.general_checks import plan_of
-from etcdpilot.planning.converge.members import clear
+from etcdpilot.planning.converge.member_changes import clear
 
 LOOKS = 3  # in a row, before a member counts as dead: it may only be restarting each time
 # These give up the seat of a member that does not work.

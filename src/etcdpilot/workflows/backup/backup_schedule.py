@@ -17,7 +17,7 @@ from etcdpilot.backups.host_snapshots import (
     why_overdue,
 )
 from etcdpilot.backups.interface import SnapshotStore
-from etcdpilot.backups.save import Saved
+from etcdpilot.backups.saving import Saved
 from etcdpilot.clusterfile.edit import remove_schedule, set_backup, set_value
 from etcdpilot.files.user_files import read_text
 from etcdpilot.libs.yaml_text import read_document
@@ -28,9 +28,9 @@ from etcdpilot.model.knowledge import Known
 from etcdpilot.model.plans.plans import Plan
 from etcdpilot.model.spec.backups import DAILY, interval_of, plain_schedule
 from etcdpilot.model.spec.cluster import ClusterSpec
-from etcdpilot.model.state.retention import RETENTION_KEYS
+from etcdpilot.model.state.retention_settings import RETENTION_KEYS
 from etcdpilot.observing.recorded_state import remember
-from etcdpilot.planning.converge.schedule import schedule_plan, unschedule_plan
+from etcdpilot.planning.converge.snapshot_timers import schedule_plan, unschedule_plan
 from etcdpilot.rendering.schedule import on_members, timer_unit
 from etcdpilot.state.directory import LockedState
 from etcdpilot.state.records import FORMER, SCHEDULES

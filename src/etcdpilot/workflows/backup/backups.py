@@ -18,13 +18,13 @@ from etcdpilot.backups.catalogue import (
 )
 from etcdpilot.backups.interface import SnapshotStore, StorePair
 from etcdpilot.backups.keyring import Keyring
-from etcdpilot.backups.save import Saved, save_to_file, save_to_store
+from etcdpilot.backups.saving import Saved, save_to_file, save_to_store
 from etcdpilot.backups.second_store import with_copy
-from etcdpilot.backups.source import choose_source, separate_clusters, statuses_of
-from etcdpilot.backups.v2_keys import v2_exporter
-from etcdpilot.clusterfile.local_cluster import LocalClusterOptions
+from etcdpilot.backups.source_member import choose_source, separate_clusters, statuses_of
+from etcdpilot.backups.v2_backups import v2_exporter
+from etcdpilot.clusterfile.local_cluster_file import LocalClusterOptions
 from etcdpilot.etcd.cluster_connection import ClientConfig
-from etcdpilot.etcd.v2.v2_api import v2_store_of
+from etcdpilot.etcd.v2.v2_client import v2_store_of
 from etcdpilot.files.permissions import make_private_directory
 from etcdpilot.libs.identifiers import as_hex
 from etcdpilot.libs.snapshot.values import Manifest

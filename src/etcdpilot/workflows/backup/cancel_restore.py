@@ -10,7 +10,7 @@ from etcdpilot.model.state.membership import Quorum
 from etcdpilot.model.state.operations import OperationKind
 from etcdpilot.model.state.restore_record import Restore
 from etcdpilot.observing.recorded_state import remember
-from etcdpilot.planning.commands.cancel_restore import cancel_plan
+from etcdpilot.planning.commands.cancel_restore_plan import cancel_plan
 from etcdpilot.planning.commands.recover_quorum import members_with_data
 from etcdpilot.state.directory import StateFolder
 from etcdpilot.state.restores import forget_preparation, forget_restore, in_preparation

@@ -17,7 +17,7 @@ from etcdpilot.backups.catalogue import BACKUP_NAME, HOST_SKEW, StoredBackups
 from etcdpilot.backups.lineage import REQUESTED
 from etcdpilot.backups.plain_snapshot import BackupInput
 from etcdpilot.backups.stream.chains import Chain, Chains
-from etcdpilot.backups.stream.moments import NewestData
+from etcdpilot.backups.stream.recorded_moments import NewestData
 from etcdpilot.backups.verification import (
     NoBackup,
     require_clear_order,

@@ -6,9 +6,9 @@ from copy import replace
 from datetime import UTC, datetime
 from pathlib import Path
 
-from etcdpilot.backups.stream.moments import NewestData
+from etcdpilot.backups.stream.recorded_moments import NewestData
 from etcdpilot.diagnosing.cluster_state import serving_apart
-from etcdpilot.diagnosing.database.histories import answering_copies
+from etcdpilot.diagnosing.database.history_rules import answering_copies
 from etcdpilot.diagnosing.faults.lost_data import data_faults
 from etcdpilot.diagnosing.faults.start_faults import failed_members
 from etcdpilot.etcd.cluster_connection import ClusterConnection
@@ -26,7 +26,7 @@ from etcdpilot.model.reports.evidence import ClusterEvidence
 from etcdpilot.model.reports.kept_copies import split_name
 from etcdpilot.model.reports.member_snapshots import time_in
 from etcdpilot.model.state.restore_record import Restore, RestoreSource
-from etcdpilot.planning.checks.data import lost_data, other_owner
+from etcdpilot.planning.checks.data_checks import lost_data, other_owner
 from etcdpilot.planning.commands.recover_quorum import members_with_former_data
 from etcdpilot.state.store import RECOVERY
 from etcdpilot.workflows.change.gate import STORE_SECONDS

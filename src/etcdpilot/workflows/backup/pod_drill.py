@@ -24,7 +24,7 @@ from etcdpilot.observing.clock import SystemClock, until
 from etcdpilot.observing.keys.snapshot_comparison import Comparison, compared
 from etcdpilot.observing.restore_source import Terms, verify_source
 from etcdpilot.rendering.helper_pods import DRILL, SCRATCH, STAND_IN_FILES, drilling
-from etcdpilot.rendering.stand_in import PLACE
+from etcdpilot.rendering.stand_in_options import PLACE
 from etcdpilot.workflows.backup.drill import Drilled
 
 PORT, PEER_URL, DATA = 2479, "http://127.0.0.1:2480", f"{SCRATCH}/drill"

@@ -4,7 +4,7 @@ from collections.abc import AsyncIterator, Collection, Sequence
 from contextlib import AsyncExitStack, asynccontextmanager, suppress
 from typing import NamedTuple
 
-from etcdpilot.backups.source import statuses_of
+from etcdpilot.backups.source_member import statuses_of
 from etcdpilot.etcd.client import CoreClient
 from etcdpilot.model.errors import EtcdpilotError
 from etcdpilot.model.knowledge import known_values

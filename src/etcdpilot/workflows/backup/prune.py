@@ -21,7 +21,7 @@ from etcdpilot.backups.catalogue import (
 )
 from etcdpilot.backups.interface import FileLocked, InUse, Protection, SnapshotStore, StorePair
 from etcdpilot.backups.lineage import REQUESTED, Lineage, timeline_of
-from etcdpilot.backups.save import Saved
+from etcdpilot.backups.saving import Saved
 from etcdpilot.backups.second_store import copy_backup
 from etcdpilot.backups.stream.chain_retention import delete_segments, expired_segments
 from etcdpilot.backups.verification import is_as_saved
@@ -31,8 +31,8 @@ from etcdpilot.model.errors import EtcdpilotError, HostFailed, Outdated, SpecErr
 from etcdpilot.model.knowledge import Known, Unknown
 from etcdpilot.model.spec.backups import StreamSpec
 from etcdpilot.model.spec.cluster import ClusterSpec
-from etcdpilot.model.state.retention import Retention
-from etcdpilot.planning.commands.retention import (
+from etcdpilot.model.state.retention_settings import Retention
+from etcdpilot.planning.commands.kept_backups import (
     Kept,
     awaiting_segment,
     displacing,

@@ -13,12 +13,12 @@ from dataclasses import dataclass
 from functools import partial
 from pathlib import Path
 
-from etcdpilot.backups.directory import DirectoryStore
+from etcdpilot.backups.directory_store import DirectoryStore
 from etcdpilot.backups.keyring import Keyring
 from etcdpilot.backups.plain_snapshot import BackupInput
-from etcdpilot.backups.save import save_to_store
+from etcdpilot.backups.saving import save_to_store
 from etcdpilot.backups.sealed_copies import keep_snapshot
-from etcdpilot.backups.v2_keys import export_v2
+from etcdpilot.backups.v2_backups import export_v2
 from etcdpilot.drivers.registry import driver_of
 from etcdpilot.model.advice import Command
 from etcdpilot.model.code_names import NO_MEMBER_HAS_DATA

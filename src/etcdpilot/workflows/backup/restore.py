@@ -11,10 +11,10 @@ from pathlib import Path
 from msgspec import Struct
 
 from etcdpilot.backups.catalogue import StoredBackups
-from etcdpilot.backups.directory import looks_unmounted
+from etcdpilot.backups.directory_store import looks_unmounted
 from etcdpilot.backups.interface import StorePair
 from etcdpilot.backups.plain_snapshot import BackupInput
-from etcdpilot.backups.stream.moments import NewestData
+from etcdpilot.backups.stream.recorded_moments import NewestData
 from etcdpilot.backups.verification import snapshot_named
 from etcdpilot.libs.snapshot.values import Manifest
 from etcdpilot.model.advice import Command, Remedy
@@ -28,10 +28,10 @@ from etcdpilot.model.reports.kept_copies import split_name
 from etcdpilot.model.reports.member_snapshots import is_snapshot_name
 from etcdpilot.model.reports.way_back import WayBack, by_restore, sides_to_go_back_to
 from etcdpilot.model.spec.cluster import ClusterSpec
-from etcdpilot.model.state.consumer_restarts import ConsumerRestarts
+from etcdpilot.model.state.owed_restarts import ConsumerRestarts
 from etcdpilot.model.state.restore_record import Restore, RestoreSource
 from etcdpilot.observing.clock import SystemClock
-from etcdpilot.observing.members.users import ask_whether_enabled
+from etcdpilot.observing.members.etcd_users import ask_whether_enabled
 from etcdpilot.observing.restore_source import Terms, verify_source
 from etcdpilot.planning.checks.copies import AffectedMembers
 from etcdpilot.planning.commands.recover_quorum import members_with_former_data

@@ -6,12 +6,12 @@ from math import inf
 from pathlib import Path
 
 from etcdpilot.backups.catalogue import BACKUP_NAME, GIVEN_UP, StoredBackups
-from etcdpilot.backups.directory import DirectoryStore
+from etcdpilot.backups.directory_store import DirectoryStore
 from etcdpilot.backups.interface import SnapshotStore, StorePair
 from etcdpilot.backups.lineage import REQUESTED, Lineage, UnclearLineage, timeline_of
 from etcdpilot.backups.state_labels import has_former_cas, newest_label, successors
 from etcdpilot.backups.stream.chains import Chain, Chains
-from etcdpilot.backups.stream.moments import NewestData
+from etcdpilot.backups.stream.recorded_moments import NewestData
 from etcdpilot.backups.stream.segments import segment_name
 from etcdpilot.backups.verification import (
     UnclearLatest,

@@ -10,7 +10,7 @@ from pathlib import Path
 
 from msgspec import Struct
 
-from etcdpilot.backups.source import statuses_of
+from etcdpilot.backups.source_member import statuses_of
 from etcdpilot.drivers.registry import driver_of
 from etcdpilot.libs.identifiers import as_hex
 from etcdpilot.model.advice import Command, Remedy
@@ -309,7 +309,7 @@ async def observe_before_restore(context: ClusterContext, restore: Restore) -> P
     recorded = planning_input.with_provided(context, recorded)
     if recorded.is_rehearsal or not context.wanted.consumers:
         return await observe(context, recorded)
-    from etcdpilot.observing.installed.consumer_files import look_at_consumers
+    from etcdpilot.observing.installed.consumer_host_files import look_at_consumers
 
     inputs, consumers = await asyncio.gather(
         observe(context, recorded),

@@ -10,7 +10,7 @@ from etcdpilot.model.advice import Remedy
 from etcdpilot.model.code_names import DATABASE_FULL
 from etcdpilot.model.etcd.space import MIB, QUOTA_OPTION, is_full
 from etcdpilot.model.plans.plans import Plan
-from etcdpilot.model.reports.room import roomy_quota
+from etcdpilot.model.reports.database_room import roomy_quota
 from etcdpilot.model.spec.cluster import ClusterSpec
 from etcdpilot.model.state.generations import SettingChange
 from etcdpilot.model.state.restore_record import RestoreSource

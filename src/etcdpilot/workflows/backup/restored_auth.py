@@ -6,8 +6,8 @@ from contextlib import suppress
 from copy import replace
 from pathlib import Path
 
-from etcdpilot.libs.messages import MESSAGES
-from etcdpilot.libs.replay.auth import BCRYPT_COST, USERS, hash_password, is_hash_of
+from etcdpilot.libs.etcd_messages import MESSAGES
+from etcdpilot.libs.replay.auth_requests import BCRYPT_COST, USERS, hash_password, is_hash_of
 from etcdpilot.libs.snapshot.bbolt import BoltFile
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import SpecError
@@ -26,7 +26,7 @@ from etcdpilot.model.state.restore_record import (
 from etcdpilot.state.directory import StateFolder
 from etcdpilot.state.records import FORMER, LOGINS, ROOT_PASSWORDS
 from etcdpilot.state.restores import unfinished
-from etcdpilot.state.users import (
+from etcdpilot.state.user_passwords import (
     NO_PASSWORD,
     digest_of,
     new_password,

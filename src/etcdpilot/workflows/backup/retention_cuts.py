@@ -8,7 +8,7 @@ from etcdpilot.model.errors import EtcdpilotError
 from etcdpilot.model.plans.plans import Plan, RetentionCut
 from etcdpilot.model.spec.backups import StreamSpec
 from etcdpilot.model.state.generations import Generation
-from etcdpilot.model.state.retention import Retention
+from etcdpilot.model.state.retention_settings import Retention
 from etcdpilot.model.units import plural
 from etcdpilot.state.records import LAST_BACKUP
 from etcdpilot.workflows.change.applied_retention import agreed_settings, cuts_of, recorded_file

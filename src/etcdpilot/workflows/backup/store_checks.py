@@ -26,7 +26,7 @@ from etcdpilot.backups.verification import backup_named, require_own
 from etcdpilot.libs.snapshot.values import Fault, FaultKind, Manifest, Verdict
 from etcdpilot.model.spec.backups import StreamSpec
 from etcdpilot.model.spec.cluster import ClusterSpec
-from etcdpilot.planning.commands.retention import kept
+from etcdpilot.planning.commands.kept_backups import kept
 from etcdpilot.state.directory import StateFolder
 from etcdpilot.state.last_backup import forget_backup, note_damage
 from etcdpilot.state.record_types import file_record

@@ -13,7 +13,7 @@ from time import monotonic
 
 from etcdpilot.backups.interface import NoBucket, StoreFailed, StorePair
 from etcdpilot.backups.lineage import Lineage
-from etcdpilot.backups.source import statuses_of
+from etcdpilot.backups.source_member import statuses_of
 from etcdpilot.backups.stream.chain_retention import delete_segments, expired_segments
 from etcdpilot.backups.stream.chains import Chains
 from etcdpilot.backups.stream.change_feed import OtherCluster
@@ -26,7 +26,7 @@ from etcdpilot.model.errors import EtcdpilotError, SpecError
 from etcdpilot.model.etcd.versions import PATTERN, Version
 from etcdpilot.model.knowledge import Known, Unknown
 from etcdpilot.model.reports import progress
-from etcdpilot.model.reports.stream import Recording, StreamGap
+from etcdpilot.model.reports.recording_notes import Recording, StreamGap
 from etcdpilot.state.directory import StateFolder
 from etcdpilot.state.records import RECORDING
 from etcdpilot.workflows.backup.backups import outdated_settings, take_backup

@@ -6,16 +6,16 @@ from copy import replace
 from pathlib import Path
 
 from etcdpilot.applying.ca_signer import is_signing
-from etcdpilot.clusterfile.settings import HIDDEN, settings_of, with_sections, with_settings
+from etcdpilot.clusterfile.written_settings import HIDDEN, settings_of, with_sections, with_settings
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import Refused, SpecError
 from etcdpilot.model.spec.cluster import ClusterSpec, FileText
 from etcdpilot.model.state.generations import OTHER_RETENTION, AppliedFile, SettingChange, Settings
-from etcdpilot.model.state.retention import Retention, with_retention_of
+from etcdpilot.model.state.retention_settings import Retention, with_retention_of
 from etcdpilot.planning.checks.outdated import after_applying, differences, in_force
 from etcdpilot.planning.repair.goal import distrusted, with_values, without_pending_edits
 from etcdpilot.state.directory import LockedState, StateFolder
-from etcdpilot.state.generations import keep_file, kept_file
+from etcdpilot.state.generation_records import keep_file, kept_file
 from etcdpilot.state.records import GENERATION
 from etcdpilot.workflows.change.applied_retention import (
     agreed_settings,

@@ -15,7 +15,7 @@ from etcdpilot.model.errors import EtcdpilotError
 from etcdpilot.model.spec.backups import BackupSpec, OnMembers
 from etcdpilot.model.spec.cluster import ClusterSpec
 from etcdpilot.model.state.generations import AppliedFile, Generation, Settings
-from etcdpilot.model.state.retention import (
+from etcdpilot.model.state.retention_settings import (
     MEMBERS_KEEP,
     Retention,
     count_in,

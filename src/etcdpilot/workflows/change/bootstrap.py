@@ -8,8 +8,8 @@ from copy import replace
 from functools import partial
 
 from etcdpilot.model.errors import Problem
-from etcdpilot.model.spec.bootstrap import with_settled
 from etcdpilot.model.spec.cluster import Discovery, Static
+from etcdpilot.model.spec.discovered_members import with_settled
 from etcdpilot.state.records import BOOTSTRAP
 from etcdpilot.workflows.context.cluster_context import ClusterContext, FromFile
 
@@ -25,8 +25,8 @@ async def with_settled_bootstrap(context: ClusterContext) -> ClusterContext:
     written = context.origin.written
     if isinstance(written.bootstrap, Static):
         return context
-    from etcdpilot.observing.names import look_at_names
-    from etcdpilot.planning.checks.names import settled_names, warnings_of_names
+    from etcdpilot.observing.dns_lookups import look_at_names
+    from etcdpilot.planning.checks.dns_checks import settled_names, warnings_of_names
 
     if isinstance(written.bootstrap, Discovery):
         from etcdpilot.workflows.change.discovery import settle_discovery  # with gRPC

@@ -6,7 +6,7 @@ from contextlib import AbstractAsyncContextManager, asynccontextmanager, nullcon
 from copy import replace
 
 from etcdpilot.applying.host_lock import DESTROY, RECOVER, HeldLock, interrupted, locked_hosts
-from etcdpilot.hosts.lock import HostLock
+from etcdpilot.hosts.lock_on_host import HostLock
 from etcdpilot.model.advice import Command
 from etcdpilot.model.errors import SpecError
 from etcdpilot.model.reports.survivors import RECOVERIES

@@ -7,13 +7,17 @@ from copy import replace
 from urllib.parse import urlsplit
 
 from etcdpilot.etcd.client import CoreClient
-from etcdpilot.etcd.v2 import discovery
+from etcdpilot.etcd.v2 import discovery_tokens
 from etcdpilot.libs.identifiers import as_hex, member_id
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import Refused
 from etcdpilot.model.sentences import listed
-from etcdpilot.model.spec.bootstrap import ResolvedBootstrap, of_file, runs_discovery_itself
 from etcdpilot.model.spec.cluster import ClusterSpec, Discovery, MemberSpec
+from etcdpilot.model.spec.discovered_members import (
+    ResolvedBootstrap,
+    of_file,
+    runs_discovery_itself,
+)
 
 Keep = Callable[[ResolvedBootstrap], None]
 
@@ -47,7 +51,7 @@ async def settle_v2(
         resolved = replace(resolved, url=token_url)
         keep(resolved)
     try:
-        registration = await discovery.registered_v2(resolved.url, cacert)
+        registration = await discovery_tokens.registered_v2(resolved.url, cacert)
     except OSError as error:
         return resolved, (
             f"{resolved.url} cannot be reached from this machine ({error}), so etcdpilot did not check it",
@@ -59,7 +63,7 @@ async def settle_v2(
 def list_members(
     wanted: ClusterSpec,
     resolved: ResolvedBootstrap,
-    registration: discovery.Registered,
+    registration: discovery_tokens.Registered,
     keep: Keep,
 ) -> tuple[ResolvedBootstrap, tuple[str, ...]]:
     """Switch to a static member list if an interrupted run has registered some members already.
@@ -92,8 +96,8 @@ async def new_token(url: str, size: int, cacert: str | None) -> str:
     """Create a v2 discovery token for `size` members at this service, and return its URL."""
     bare = url.rstrip("/")
     if "/v2/keys" in bare:
-        return await discovery.new_in_v2_keys(bare, size, cacert)
-    return await discovery.new_at_service(bare.removesuffix("/new"), size, cacert)
+        return await discovery_tokens.new_in_v2_keys(bare, size, cacert)
+    return await discovery_tokens.new_at_service(bare.removesuffix("/new"), size, cacert)
 
 
 async def settle_v3(
@@ -106,11 +110,13 @@ async def settle_v3(
             resolved, token=settings.token or secrets.token_hex(16), listed=not itself
         )
         keep(resolved)
-    tls = discovery.credentials(settings.endpoints, settings.cacert, settings.cert, settings.key)
+    tls = discovery_tokens.credentials(
+        settings.endpoints, settings.cacert, settings.cert, settings.key
+    )
     async with CoreClient(settings.endpoints, tls) as client:
         if not settings.token:
-            await discovery.write_size(client, resolved.token, len(wanted.members))
-        registration = await discovery.registered(client, resolved.token)
+            await discovery_tokens.write_size(client, resolved.token, len(wanted.members))
+        registration = await discovery_tokens.registered(client, resolved.token)
         require_room(wanted, resolved.token, registration)
         if not resolved.listed:
             return resolved, ()
@@ -130,7 +136,7 @@ def why_etcd_cannot_discover(settings: Discovery, wanted: ClusterSpec) -> str:
 async def join_all(client: CoreClient, wanted: ClusterSpec, token: str) -> None:
     """Register all members of the cluster file with the discovery service."""
     joining = [
-        discovery.join(client, token, member_id_for(each, token), registration_value(each))
+        discovery_tokens.join(client, token, member_id_for(each, token), registration_value(each))
         for each in wanted.members
     ]
     async with asyncio.timeout(30):
@@ -147,7 +153,9 @@ def registration_value(member: MemberSpec) -> str:
     return ",".join(f"{member.name}={url}" for url in member.advertise_peer_urls)
 
 
-def require_room(wanted: ClusterSpec, token: str, registration: discovery.Registered) -> None:
+def require_room(
+    wanted: ClusterSpec, token: str, registration: discovery_tokens.Registered
+) -> None:
     """Raise Refused if the token is for another number of members, or if strangers use it.
 
     etcd 3.4 and 3.5 would turn surplus members into proxies.
@@ -175,4 +183,4 @@ def require_room(wanted: ClusterSpec, token: str, registration: discovery.Regist
         )
     own = {member_id_for(member, token) for member in wanted.members}
     if any(each not in own for each, _ in registration.members):
-        raise discovery.full(token, registration)
+        raise discovery_tokens.full(token, registration)

@@ -20,7 +20,7 @@ from etcdpilot.model.next_step import RESTORES
 from etcdpilot.model.spec.cluster import ClusterSpec, FileText
 from etcdpilot.state.adoptions import adopted_text
 from etcdpilot.state.directory import StateFolder
-from etcdpilot.state.generations import kept_file
+from etcdpilot.state.generation_records import kept_file
 from etcdpilot.workflows.change.applied_retention import recorded_file, with_agreed_timers
 from etcdpilot.workflows.change.interface import Change, CurrentFile
 from etcdpilot.workflows.change.outdated_copies import digest_of, outdated_first
@@ -110,7 +110,7 @@ async def read_and_edit(path: Path, state: StateFolder, change: Change) -> Edite
     text = before
     wanted_before = wanted
     if wanted.abilities.follows_manager:
-        from etcdpilot.planning.commands.kubeadm import left_to_manager
+        from etcdpilot.planning.commands.kubeadm_plans import left_to_manager
 
         if refusal := left_to_manager(change.command, wanted):
             raise refusal.error

@@ -8,10 +8,10 @@ from __future__ import annotations
 
 from copy import replace
 
-from etcdpilot.clusterfile.settings import settings_of
+from etcdpilot.clusterfile.written_settings import settings_of
 from etcdpilot.model.plans.plans import Plan, PlanningInput
 from etcdpilot.planning.checks.outdated import differences, is_tunable
-from etcdpilot.planning.commands.up import start_before_edits
+from etcdpilot.planning.commands.up_plan import start_before_edits
 from etcdpilot.planning.converge.side_effects import configures
 from etcdpilot.workflows.change.applied_retention import recorded_file
 from etcdpilot.workflows.context.cluster_context import ClusterContext

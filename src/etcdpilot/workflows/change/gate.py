@@ -1,7 +1,7 @@
 """Checks every plan before it stops, starts, fills or gives up a copy of the data: the gate.
 
-It reads the copies (`member_copies.py`), and lets `planning/checks/gate.py` decide. A plan that
-would lose a write without consent gets a refusal, which names the answers.
+It reads the copies (`member_copies.py`), and lets `planning/checks/gate_verdict.py` decide. A plan
+that would lose a write without consent gets a refusal, which names the answers.
 """
 
 from __future__ import annotations
@@ -14,8 +14,12 @@ from functools import partial
 from typing import TYPE_CHECKING
 
 from etcdpilot.diagnosing.cluster_state import serving_apart
-from etcdpilot.diagnosing.database.data import different_data
-from etcdpilot.diagnosing.database.histories import split_finding, steps_to_give_up, ways_to_choose
+from etcdpilot.diagnosing.database.data_rules import different_data
+from etcdpilot.diagnosing.database.history_rules import (
+    split_finding,
+    steps_to_give_up,
+    ways_to_choose,
+)
 from etcdpilot.diagnosing.faults.start_faults import failed_member, member_for
 from etcdpilot.drivers.registry import driver_of
 from etcdpilot.libs.memory import ABOVE_LEAVES, return_large_blocks
@@ -38,7 +42,7 @@ from etcdpilot.observing.starts.failed_starts import examine
 from etcdpilot.planning.checks import copies as checks
 from etcdpilot.planning.checks import stops
 from etcdpilot.planning.checks.copies import AffectedMembers
-from etcdpilot.planning.checks.gate import Readings, gate
+from etcdpilot.planning.checks.gate_verdict import Readings, gate
 from etcdpilot.planning.checks.general_checks import preceded_by, with_late_comparison
 from etcdpilot.workflows.change.failed_starts import holder_of_deleted_data, locate_member
 from etcdpilot.workflows.change.interface import CheckedPlan

@@ -33,13 +33,13 @@ from etcdpilot.model.state.generations import (
     SettingChange,
     Settings,
 )
-from etcdpilot.model.state.retention import RETENTION_KEYS, Retention, with_retention_of
+from etcdpilot.model.state.retention_settings import RETENTION_KEYS, Retention, with_retention_of
 from etcdpilot.model.steps.steps import SaveSnapshot
-from etcdpilot.observing.generations import ANSWER_SECONDS, HostGenerations
+from etcdpilot.observing.host_generations import ANSWER_SECONDS, HostGenerations
 from etcdpilot.planning.checks.outdated import after_applying, as_begun
 from etcdpilot.rendering.marker import generation_path
 from etcdpilot.state.adoptions import forget_adopted
-from etcdpilot.state.generations import digests_of_parts, note_had
+from etcdpilot.state.generation_records import digests_of_parts, note_had
 from etcdpilot.state.lock import user
 from etcdpilot.state.records import COPIED_FOR, FORMER, GENERATION, LINEAGE_SUFFIX, PASSWORDS
 from etcdpilot.state.restores import has_switched, under_way
@@ -240,7 +240,7 @@ def with_file(
     """
     if applied is not None and applied.digest == digest_of(file):
         return applied
-    from etcdpilot.clusterfile.settings import settings_of
+    from etcdpilot.clusterfile.written_settings import settings_of
 
     written = settings_of(file.text)
     settings = written if agreed is None else with_retention_of(written, agreed, RETENTION_KEYS)

@@ -22,7 +22,7 @@ from etcdpilot.etcd.cluster_connection import ClusterConnection
 from etcdpilot.etcd.errors import Denied, OutOfSpace, Rejected, Unavailable, UnknownOutcome
 from etcdpilot.files.file_locks import try_lock
 from etcdpilot.files.permissions import make_private_directory
-from etcdpilot.hosts.lock import STALE_SECONDS
+from etcdpilot.hosts.lock_on_host import STALE_SECONDS
 from etcdpilot.libs.identifiers import as_hex
 from etcdpilot.libs.key_value import KeyValue
 from etcdpilot.model.errors import ClusterFailed, LockLost

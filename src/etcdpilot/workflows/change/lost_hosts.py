@@ -120,7 +120,7 @@ async def still_lost(context: ClusterContext, declared: Collection[str] = ()) ->
     await context.hosts.watch_lost({*declared, *names})
     if not names:
         return ()
-    from etcdpilot.observing.members.cluster import look
+    from etcdpilot.observing.members.cluster_observation import look
 
     hosts = await asyncio.gather(*(look(context.wanted, x, (), context.hosts) for x in names))
     assume_back(context, [x for x, host in zip(names, hosts, strict=True) if answers(host)])

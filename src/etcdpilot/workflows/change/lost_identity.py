@@ -2,7 +2,7 @@
 
 from copy import replace
 
-from etcdpilot.observing.generations import read_generations
+from etcdpilot.observing.host_generations import read_generations
 from etcdpilot.observing.lost_state import identity_of_hosts, marker
 from etcdpilot.state.records import FORMER, IDENTITY
 from etcdpilot.workflows.change.planning_input import look

@@ -12,7 +12,7 @@ from contextlib import suppress
 from etcdpilot.drivers.registry import driver_of
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import HostFailed
-from etcdpilot.model.reports.connections import LostMemberProbes
+from etcdpilot.model.reports.reachability import LostMemberProbes
 from etcdpilot.model.spec.cluster import MemberSpec
 from etcdpilot.observing.probes.from_hosts import look_from
 from etcdpilot.state.restores import begun, unfinished

@@ -11,7 +11,7 @@ from pathlib import Path
 from etcdpilot.applying.host_lock import HeldLock
 from etcdpilot.hosts.concurrency import cancel_all
 from etcdpilot.hosts.data_directory.member_data import MemberData
-from etcdpilot.hosts.lock import ACQUIRE, RELEASE, RENEW, STALE_SECONDS, lock_state
+from etcdpilot.hosts.lock_on_host import ACQUIRE, RELEASE, RENEW, STALE_SECONDS, lock_state
 from etcdpilot.model.errors import Busy, HostFailed, LockLost
 from etcdpilot.model.reports.starts import MemberLocation
 from etcdpilot.model.state.installed import MachineAccess

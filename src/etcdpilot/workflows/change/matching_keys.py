@@ -19,7 +19,7 @@ from etcdpilot.model.etcd.comparison import (
     Processes,
 )
 from etcdpilot.model.knowledge import Known
-from etcdpilot.observing.members.evidence import look_at_members
+from etcdpilot.observing.members.member_evidence import look_at_members
 
 if TYPE_CHECKING:
     from etcdpilot.model.reports.evidence import ClusterEvidence

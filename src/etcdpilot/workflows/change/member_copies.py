@@ -10,8 +10,8 @@ from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, NamedTuple
 
 from etcdpilot.diagnosing.cluster_state import serving_apart, standing
-from etcdpilot.diagnosing.database.data import different_data, different_revisions
-from etcdpilot.diagnosing.database.histories import answering_copies
+from etcdpilot.diagnosing.database.data_rules import different_data, different_revisions
+from etcdpilot.diagnosing.database.history_rules import answering_copies
 from etcdpilot.diagnosing.faults.start_faults import failed_member, member_for
 from etcdpilot.etcd.endpoints import Endpoint
 from etcdpilot.model.errors import HostFailed

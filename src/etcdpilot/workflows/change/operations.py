@@ -20,8 +20,8 @@ from etcdpilot.model.steps.step_facts import Trait, hosts_with_trait
 from etcdpilot.model.steps.steps import SaveSnapshot
 from etcdpilot.observing.recorded_state import remember_identity
 from etcdpilot.state.schedules import missing_schedules
-from etcdpilot.state.users import password_of
-from etcdpilot.state.watches import note_restarted
+from etcdpilot.state.user_passwords import password_of
+from etcdpilot.state.watch_records import note_restarted
 from etcdpilot.workflows.change.bootstrap import with_settled_bootstrap
 from etcdpilot.workflows.change.planning_input import (
     look,
@@ -42,7 +42,7 @@ if TYPE_CHECKING:
     from collections.abc import Mapping
 
     from etcdpilot.applying.executor import StepExecutor
-    from etcdpilot.backups.save import Saved
+    from etcdpilot.backups.saving import Saved
     from etcdpilot.drivers.member_volume import RejoinVolume
     from etcdpilot.model.plans.agreement import ComparedVoters
     from etcdpilot.model.plans.events import Event
@@ -50,7 +50,7 @@ if TYPE_CHECKING:
     from etcdpilot.model.spec.cluster import ClusterSpec
     from etcdpilot.model.spec.files import FileToWrite
     from etcdpilot.model.state.recorded_state import RecordedState
-    from etcdpilot.state.journal import Journal
+    from etcdpilot.state.step_journal import Journal
 
 type SnapshotSaver = Callable[[ClusterContext], Awaitable[Saved | None]]
 
@@ -277,7 +277,7 @@ async def start(context: ClusterContext) -> Plan:
     Other changes are left to `apply`, in `Plan.waiting`, except mere housekeeping when nothing
     is to start. Raises Refused for a cluster on real hosts that does not exist yet.
     """
-    from etcdpilot.planning.commands.up import is_housekeeping, start_plan
+    from etcdpilot.planning.commands.up_plan import is_housekeeping, start_plan
 
     context = await with_settled_bootstrap(context)
     inputs = await look_at_whole_cluster(context)
@@ -299,7 +299,7 @@ async def start(context: ClusterContext) -> Plan:
 
 async def stop(context: ClusterContext) -> Plan:
     """Plan to stop every member. Their data stays."""
-    from etcdpilot.planning.commands.restart import stop_plan
+    from etcdpilot.planning.commands.restart_plans import stop_plan
 
     inputs = await look(context)
     # The next start needs all voters, also one that an interrupted command has just promoted.
@@ -313,7 +313,7 @@ def plan_from_inputs(
     """Plan `apply`, and add the refusals and warnings that depend on files of this machine."""
     from etcdpilot.applying.versions import source_refusals
     from etcdpilot.planning.commands.apply import plan as apply_plan
-    from etcdpilot.planning.converge.revocations import unlisted_warnings
+    from etcdpilot.planning.converge.revocation_changes import unlisted_warnings
 
     full_plan = apply_plan(
         with_trusted_cas(context, inputs), context.waived, ends_watches=ends_watches

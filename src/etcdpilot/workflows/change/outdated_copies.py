@@ -22,8 +22,8 @@ from etcdpilot.model.state.generations import (
     Outdatedness,
     SettingChange,
 )
-from etcdpilot.observing.generations import HostGenerations, read_generations
-from etcdpilot.state.generations import digests_of_parts, has_had
+from etcdpilot.observing.host_generations import HostGenerations, read_generations
+from etcdpilot.state.generation_records import digests_of_parts, has_had
 from etcdpilot.state.records import FORMER, GENERATION
 
 if TYPE_CHECKING:
@@ -141,7 +141,7 @@ def needed_edits(
         return ()
     if digest_of(file) == applied.digest or has_had(context.state, file.path, applied):
         return ()
-    from etcdpilot.clusterfile.settings import settings_of
+    from etcdpilot.clusterfile.written_settings import settings_of
     from etcdpilot.planning.checks.outdated import makes_edits, missing_edits
 
     edits, edited = missing_edits(settings_of(file.text), applied), context.wanted.file or file
@@ -154,7 +154,7 @@ def needed_edits(
 
 def is_reverted(file: FileText, applied: AppliedFile) -> bool:
     """Tell whether Git shows that the file once had the applied change, and has taken it back."""
-    from etcdpilot.clusterfile.settings import settings_of
+    from etcdpilot.clusterfile.written_settings import settings_of
     from etcdpilot.clusterfile.yamltree import NotYaml
     from etcdpilot.files.git_history import versions_since
     from etcdpilot.planning.checks.outdated import missing_edits

@@ -5,7 +5,7 @@ from __future__ import annotations
 from copy import replace
 from dataclasses import dataclass
 
-from etcdpilot.clusterfile.settings import settings_of
+from etcdpilot.clusterfile.written_settings import settings_of
 from etcdpilot.hosts.cluster_hosts import hosts_of
 from etcdpilot.model.advice import Advice, Command, Remedy
 from etcdpilot.model.errors import Refused
@@ -15,11 +15,11 @@ from etcdpilot.model.spec.cluster import ClusterSpec
 from etcdpilot.model.state.generations import AppliedFile, SettingChange
 from etcdpilot.model.steps.step_facts import Trait
 from etcdpilot.observing.clock import SystemClock
-from etcdpilot.observing.generations import read_generations
+from etcdpilot.observing.host_generations import read_generations
 from etcdpilot.planning.checks.outdated import differences, edit_lines, missing_edits
 from etcdpilot.planning.converge.side_effects import configures
 from etcdpilot.state.directory import LockedState, StateFolder
-from etcdpilot.state.generations import has_had
+from etcdpilot.state.generation_records import has_had
 from etcdpilot.state.records import GENERATION, ROLLOUT
 from etcdpilot.workflows.change.applied_file import as_applied, keep_if_applied, pending_edits
 from etcdpilot.workflows.change.generations import authorship

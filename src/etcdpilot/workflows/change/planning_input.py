@@ -19,7 +19,7 @@ from etcdpilot.state.directory import StateFolder
 from etcdpilot.state.passphrases import has_ca_passphrase
 from etcdpilot.state.records import IDENTITY, OPEN_WATCHES, REVOKED, Identity
 from etcdpilot.state.schedules import members_were_asked
-from etcdpilot.state.users import unusable_passwords
+from etcdpilot.state.user_passwords import unusable_passwords
 from etcdpilot.workflows.change.lost_hosts import notice_returns
 from etcdpilot.workflows.context.cluster_context import ClusterContext, new_identity
 
@@ -33,7 +33,7 @@ SETTLED = (MemberState.VOTING, MemberState.DOWN)
 
 async def certificate_name_findings(context: ClusterContext) -> tuple[Finding, ...]:
     """Report the SANs that DNS discovery needs, and that the installed certificates lack."""
-    from etcdpilot.planning.checks.names import certificate_findings
+    from etcdpilot.planning.checks.dns_checks import certificate_findings
 
     if not context.wanted.encrypted:
         return ()
@@ -47,7 +47,7 @@ async def look(context: ClusterContext, recorded: RecordedState | None = None) -
     Each host is asked for the files that its member should have, and for those of its backup
     timer. Without `recorded`, only the cluster's identity is loaded.
     """
-    from etcdpilot.observing.members.cluster import observe
+    from etcdpilot.observing.members.cluster_observation import observe
     from etcdpilot.platforms.member_files import all_files, last_certificates
     from etcdpilot.rendering.certificate_files import with_lists_to_read
     from etcdpilot.rendering.schedule import kept_schedules
@@ -130,7 +130,7 @@ async def look_at_whole_cluster(context: ClusterContext) -> PlanningInput:
 def forget_ended_watches(context: ClusterContext, inputs: PlanningInput) -> None:
     """Drop the members that have started since from the record, while their hosts show that."""
     if inputs.recorded.open_watches is not None:
-        from etcdpilot.planning.converge.watches import open_watches
+        from etcdpilot.planning.converge.watch_restarts import open_watches
 
         context.state.assume(OPEN_WATCHES, open_watches(inputs))
 
@@ -139,7 +139,7 @@ async def look_with_consumers(context: ClusterContext, recorded: RecordedState) 
     """Observe the cluster and, at the same time, the configuration files of its consumers."""
     if not context.wanted.consumers:
         return await look(context, recorded)
-    from etcdpilot.observing.installed.consumer_files import look_at_consumers
+    from etcdpilot.observing.installed.consumer_host_files import look_at_consumers
 
     inputs, consumers = await asyncio.gather(
         look(context, recorded), look_at_consumers(context.wanted, context.state)
@@ -152,7 +152,7 @@ async def with_users_observed(context: ClusterContext, inputs: PlanningInput) ->
     auth = context.wanted.auth
     if auth is None:
         return inputs
-    from etcdpilot.observing.members.users import look_at_users
+    from etcdpilot.observing.members.etcd_users import look_at_users
 
     if not inputs.observed.membership.quorum.holds:
         return inputs

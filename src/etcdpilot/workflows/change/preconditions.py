@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING
 
 from msgspec import Struct
 
-from etcdpilot.diagnosing.new_hosts import preconditions
+from etcdpilot.diagnosing.new_hosts import precondition_findings
 from etcdpilot.model.advice import Remedy
 from etcdpilot.model.code_names import (
     FOREIGN_ADDRESS,
@@ -28,7 +28,7 @@ from etcdpilot.model.state.membership import MemberState
 from etcdpilot.model.steps.step_facts import DataEffect, Trait, affected, hosts_with_trait
 from etcdpilot.model.steps.steps import Step, WriteFiles
 from etcdpilot.observing import new_hosts
-from etcdpilot.observing.names import host_of
+from etcdpilot.observing.dns_lookups import host_of
 from etcdpilot.observing.probes import open_ports
 from etcdpilot.platforms.registry import platform_of
 
@@ -67,7 +67,7 @@ async def check_preconditions(
         links, (*context.wanted.members, *new, *peers), hosts
     )
     peer_ports = {each.name: open_ports.peer_port(each) for each in (*new, *peers)}
-    findings = preconditions.findings(conditions, links, firewalls, peer_ports, tunnels)
+    findings = precondition_findings.findings(conditions, links, firewalls, peer_ports, tunnels)
     return CheckedHosts(findings, links)
 
 
@@ -97,7 +97,9 @@ async def with_preconditions(plan: Plan, context: ClusterContext) -> Plan:
     conditions = await new_hosts.read_conditions(members, named, context.hosts)
     joining |= {each.name for each in conditions if each.name in restored and not each.has_unit}
     of_new = [each for each in conditions if each.name in joining]
-    findings = preconditions.of_directories([x for x in conditions if x.name not in joining])
+    findings = precondition_findings.of_directories(
+        [x for x in conditions if x.name not in joining]
+    )
     if of_new:
         new = [each for each in members if any(x.name == each.name for x in of_new)]
         peers = [each for each in voting if each.name not in joining]

@@ -5,7 +5,7 @@ from contextlib import suppress
 from copy import replace
 from dataclasses import dataclass
 
-from etcdpilot.clusterfile.settings import settings_of, with_settings
+from etcdpilot.clusterfile.written_settings import settings_of, with_settings
 from etcdpilot.diagnosing.faults.start_faults import failed_members
 from etcdpilot.model.advice import Remedy
 from etcdpilot.model.errors import SpecError
@@ -16,7 +16,7 @@ from etcdpilot.model.reports.diagnosis import Diagnosis
 from etcdpilot.model.reports.starts import StartFault
 from etcdpilot.model.state.generations import SettingChange
 from etcdpilot.model.state.observation import Observation
-from etcdpilot.planning.checks.data import (
+from etcdpilot.planning.checks.data_checks import (
     crashing_members,
     data_elsewhere,
     lost_data,
@@ -24,7 +24,7 @@ from etcdpilot.planning.checks.data import (
 )
 from etcdpilot.planning.checks.outdated import differences
 from etcdpilot.planning.converge import side_effects
-from etcdpilot.planning.converge.members import voting
+from etcdpilot.planning.converge.member_changes import voting
 from etcdpilot.planning.repair.goal import (
     ADDRESS,
     BESIDE_MEMBERS,

@@ -45,7 +45,7 @@ async def look_at_old_hosts(
     Most are gone for good, so none is waited for long.
     """
     from etcdpilot.model.spec.files import FileSpec, Text
-    from etcdpilot.observing.members.cluster import look
+    from etcdpilot.observing.members.cluster_observation import look
 
     former = tuple(dict.fromkeys((*context.wanted.former, *machines)))
     wanted = context.hosts.wanted = replace(context.wanted, former=former)

@@ -8,11 +8,11 @@ from copy import replace
 from etcdpilot.model.plans.plans import PlanningInput
 from etcdpilot.model.spec.revocations import RevocationList, union
 from etcdpilot.model.state.serials import Serials
-from etcdpilot.planning.converge import revocations
+from etcdpilot.planning.converge import revocation_changes
 from etcdpilot.platforms.member_files import all_files
 from etcdpilot.rendering.certificate_files import can_have_list
-from etcdpilot.state.clients import issued_clients, recorded_serials
 from etcdpilot.state.directory import StateFolder
+from etcdpilot.state.issued_certificates import issued_clients, recorded_serials
 from etcdpilot.state.records import CLIENTS, REVOKED, SERIALS
 
 
@@ -23,10 +23,12 @@ def with_whole_list(state: StateFolder, inputs: PlanningInput) -> PlanningInput:
     """
     if not can_have_list(inputs.wanted):
         return inputs
-    revoked = union(inputs.recorded.revoked, state.read(REVOKED), revocations.list_of_hosts(inputs))
+    revoked = union(
+        inputs.recorded.revoked, state.read(REVOKED), revocation_changes.list_of_hosts(inputs)
+    )
     serials = state.read(SERIALS)
     if serials is not None and serials.leaving:
-        serials, revoked = revocations.with_departures(serials, revoked, inputs)
+        serials, revoked = revocation_changes.with_departures(serials, revoked, inputs)
         inputs = with_list(state, inputs, revoked)  # first: it is written in this order
         state.assume(SERIALS, serials)
     return with_list(state, inputs, revoked)
@@ -60,6 +62,6 @@ def note_seen_certificates(state: StateFolder, inputs: PlanningInput) -> None:
     """Note the serial numbers that an earlier release did not record, before their files go."""
     if inputs.wanted.issues_certificates and inputs.recorded.formed:
         before = recorded_serials(state, inputs.now)
-        after = revocations.with_seen_certificates(before, inputs)
+        after = revocation_changes.with_seen_certificates(before, inputs)
         if after != before:
             state.assume(SERIALS, after)

@@ -16,11 +16,11 @@ from etcdpilot.model.state.generations import Generation
 from etcdpilot.model.steps.member_steps import AddLearner, RemoveMember
 from etcdpilot.model.steps.step_facts import Trait, hosts_with_trait
 from etcdpilot.planning.commands.apply import unfinished
-from etcdpilot.planning.commands.up import is_housekeeping
+from etcdpilot.planning.commands.up_plan import is_housekeeping
 from etcdpilot.state.records import ROLLOUT
 from etcdpilot.state.restores import last_restore
 from etcdpilot.state.stopped_members import forget_stops
-from etcdpilot.state.users import keep_root_password
+from etcdpilot.state.user_passwords import keep_root_password
 from etcdpilot.workflows.change import operations
 from etcdpilot.workflows.change.abandoned_restores import leaving_nothing_unpacked
 from etcdpilot.workflows.change.cluster_lock import write_pending_records
@@ -88,8 +88,8 @@ async def run_external_stage(stage: Stage) -> ChangeOutcome:
     context = stage.context = without_removed(stage.context)
     status = await final_status(stage, last)
     if status is not None and any(row.state == "added" for row in status.members):
-        from etcdpilot.diagnosing.members.options import shared_options
-        from etcdpilot.observing.members.evidence import look_at_members
+        from etcdpilot.diagnosing.members.option_risks import shared_options
+        from etcdpilot.observing.members.member_evidence import look_at_members
 
         evidence = await look_at_members(context.connection, effort=Effort.NONE)
         evidence = replace(evidence, installed=context.installed)

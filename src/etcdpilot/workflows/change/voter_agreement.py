@@ -9,7 +9,7 @@ from __future__ import annotations
 from copy import replace
 from typing import TYPE_CHECKING
 
-from etcdpilot.diagnosing.database.data import choosing_a_side
+from etcdpilot.diagnosing.database.data_rules import choosing_a_side
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.code_names import DIFFERENT_DATA
 from etcdpilot.model.knowledge import Known

@@ -16,10 +16,10 @@ from etcdpilot.model.spec.consumers import (
     usual_secret_name,
 )
 from etcdpilot.model.spec.users import ROOT, Login
-from etcdpilot.rendering.consumers import WITH_CHART, ConsumerAccess, helm_values
+from etcdpilot.rendering.consumer_connections import WITH_CHART, ConsumerAccess, helm_values
 from etcdpilot.state.directory import StateFolder
 from etcdpilot.state.records import PASSWORDS
-from etcdpilot.state.users import password_of
+from etcdpilot.state.user_passwords import password_of
 from etcdpilot.workflows.context.cluster import Cluster
 
 if TYPE_CHECKING:
@@ -47,7 +47,7 @@ def with_server_name(chosen: Cluster, program: Program, access: ConsumerAccess) 
     """For APISIX. The cluster file tells the names only of certificates that etcdpilot issues."""
     from etcdpilot.model.spec.consumers import Program
     from etcdpilot.rendering.certificate_files import server_certificate
-    from etcdpilot.rendering.consumers import common_server_name, has_only_names
+    from etcdpilot.rendering.consumer_connections import common_server_name, has_only_names
 
     wanted = chosen.wanted
     if (
@@ -66,7 +66,7 @@ def find_certificate(
     """The paths of CA, certificate and key of a program, and what must be done to have them."""
     from etcdpilot.model.spec.consumers import DEFAULTS
     from etcdpilot.rendering.consumer_files import default_paths
-    from etcdpilot.state.clients import issued_clients
+    from etcdpilot.state.issued_certificates import issued_clients
 
     name = program.value
     for consumer in chosen.wanted.consumers:

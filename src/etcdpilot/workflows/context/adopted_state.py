@@ -39,7 +39,7 @@ from etcdpilot.model.state.observation import Marker
 from etcdpilot.model.state.rebuild_record import RebuildRecord, parse_rebuild_record, record_path
 from etcdpilot.model.state.recorded_state import LastRun
 from etcdpilot.model.state.restore_record import Former
-from etcdpilot.observing.generations import read_generations
+from etcdpilot.observing.host_generations import read_generations
 from etcdpilot.observing.installed.adoptable_members import (
     content_of,
     members_on,
@@ -50,7 +50,7 @@ from etcdpilot.observing.lost_state import marker
 from etcdpilot.observing.recorded_state import operator
 from etcdpilot.pki.authority import issue, key_names, load_authority
 from etcdpilot.pki.certificate_parser import load_certificates, pem, read_certificates
-from etcdpilot.pki.keys import load_key, public_key_digest
+from etcdpilot.pki.private_keys import load_key, public_key_digest
 from etcdpilot.rendering.certificate_files import client_authority
 from etcdpilot.state import records
 from etcdpilot.state.adoptions import adopted_text
@@ -152,7 +152,7 @@ def as_printed(wanted: ClusterSpec) -> ClusterSpec | None:
 
 def first_generation(printed: ClusterSpec) -> Generation:
     """Build a record in which the printed file is the applied one, so that edits are pending."""
-    from etcdpilot.clusterfile.settings import settings_of
+    from etcdpilot.clusterfile.written_settings import settings_of
 
     assert printed.file is not None and printed.adopted is not None
     made = Authorship("adopt", user(), socket.gethostname(), datetime.now(UTC))

@@ -50,7 +50,7 @@ class Cluster(Struct, frozen=True):
 
     @classmethod
     def without_file(cls, access: ClientAccess) -> Cluster:
-        from etcdpilot.model.spec.external import external_cluster
+        from etcdpilot.model.spec.external_cluster import external_cluster
 
         return cls(None, external_cluster("", access), None, access=access)
 

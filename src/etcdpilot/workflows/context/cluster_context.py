@@ -20,7 +20,6 @@ from etcdpilot.hosts.cluster_hosts import ClusterHosts, hosts_of
 from etcdpilot.libs.identifiers import as_hex, cluster_id, member_id
 from etcdpilot.model.advice import Remedy
 from etcdpilot.model.errors import EtcdpilotError, Problem, SpecError
-from etcdpilot.model.spec.bootstrap import with_settled
 from etcdpilot.model.spec.cluster import (
     ClientAccess,
     ClusterSpec,
@@ -28,6 +27,7 @@ from etcdpilot.model.spec.cluster import (
     MemberSpec,
     RosterEntry,
 )
+from etcdpilot.model.spec.discovered_members import with_settled
 from etcdpilot.model.spec.interfaces import unread, with_addresses
 from etcdpilot.model.state.installed import InstalledMember, manager_of
 from etcdpilot.model.state.operations import OperationKind
@@ -43,7 +43,7 @@ if TYPE_CHECKING:
     from etcdpilot.model.plans.plans import Plan
     from etcdpilot.model.state.observation import Observation
     from etcdpilot.model.steps.steps import Step
-    from etcdpilot.state.journal import Journal
+    from etcdpilot.state.step_journal import Journal
 
 
 # these warnings about a release are shown only when members are created with it
@@ -289,14 +289,14 @@ async def open_without_records(
 
     The `name` and the state directory `root` come from a cluster file, or else follow from the ID.
     """
-    from etcdpilot.model.spec.external import external_cluster
+    from etcdpilot.model.spec.external_cluster import external_cluster
     from etcdpilot.workflows.context.external import open_endpoints
 
     async with open_endpoints(config) as connection:
         entries: tuple[RosterEntry, ...] = ()
         identity = None
         if needs_members:
-            from etcdpilot.observing.members.external import find_cluster
+            from etcdpilot.observing.members.external_endpoints import find_cluster
 
             found = await find_cluster(connection)
             connection.use(found.endpoints)
@@ -354,7 +354,7 @@ async def with_addresses_read(
     change."""
     wanted = with_addresses(wanted, state.read(ADDRESSES))
     if missing := unread(wanted):
-        from etcdpilot.observing.starts.services import read_addresses
+        from etcdpilot.observing.starts.service_states import read_addresses
 
         found = await read_addresses(missing, hosts)
         wanted = with_addresses(wanted, found)
@@ -365,8 +365,8 @@ async def with_addresses_read(
 def journal_of(context: LockedContext, *, is_automatic: bool) -> Journal:
     import secrets  # and in the functions that need it: `status` does not
 
-    from etcdpilot.state.journal import UPKEEP, Journal
     from etcdpilot.state.lock import user
+    from etcdpilot.state.step_journal import UPKEEP, Journal
 
     by = context.state.places.author(UPKEEP if is_automatic else user())
     return Journal(context.state, run=context.repair_id or secrets.token_hex(4), by=by)

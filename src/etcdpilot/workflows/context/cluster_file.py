@@ -3,7 +3,7 @@
 from copy import replace
 from pathlib import Path
 
-from etcdpilot.clusterfile import cache
+from etcdpilot.clusterfile import checked_file_cache
 from etcdpilot.files.permissions import is_trusted, require_trusted
 from etcdpilot.files.user_files import folder_of, read_text
 from etcdpilot.model.errors import Problem
@@ -20,12 +20,12 @@ def interpret(text: str, path: Path) -> tuple[ClusterSpec, tuple[Problem, ...]]:
     """Parse the text of the cluster file at `path`. A text that is in the cache is not checked
     again."""
     folder = folder_of(path)
-    loaded = cache.recall(text, folder)
+    loaded = checked_file_cache.recall(text, folder)
     if loaded is None:
         from etcdpilot.clusterfile.load import load
 
         loaded = load(text, str(path), str(folder))
-        cache.keep(text, folder, loaded)
+        checked_file_cache.keep(text, folder, loaded)
     wanted = replace(loaded.spec, file=FileText(str(path), text))
     return with_local_binaries(wanted), loaded.warnings
 

@@ -1,6 +1,6 @@
 """Clusters that somebody else runs: they are reached by their endpoints alone."""
 
-__lazy_modules__ = ["etcdpilot.observing.members.external"]
+__lazy_modules__ = ["etcdpilot.observing.members.external_endpoints"]
 
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
@@ -14,7 +14,7 @@ from etcdpilot.model.advice import Remedy
 from etcdpilot.model.errors import SpecError
 from etcdpilot.model.spec.cluster import ClientAccess
 from etcdpilot.model.unreachable import NoAnswer
-from etcdpilot.observing.members.external import DiscoveredCluster, find_cluster
+from etcdpilot.observing.members.external_endpoints import DiscoveredCluster, find_cluster
 
 OPTIONS = {
     TlsProblem.WRONG_AUTHORITY: "Pass the CA certificate of this cluster with --cacert.",

@@ -22,7 +22,7 @@ from etcdpilot.model.reports.member_snapshots import (
 )
 from etcdpilot.model.spec.backups import interval_of
 from etcdpilot.observing.installed.snapshot_timer import marker_of, read_timer, timer_unit_of
-from etcdpilot.observing.starts.member_snapshots import hashed, identified, listed
+from etcdpilot.observing.starts.snapshot_directories import hashed, identified, listed
 from etcdpilot.rendering.schedule import on_members, timer_unit
 from etcdpilot.state.records import FORMER
 from etcdpilot.state.schedules import members_were_asked

@@ -16,7 +16,7 @@ from etcdpilot.etcd.endpoints import Endpoint
 from etcdpilot.etcd.transport.dialer import by_way_of
 from etcdpilot.etcd.transport.probe_deadlines import IF_SLOW, scaled
 from etcdpilot.files.user_files import clean_pem
-from etcdpilot.hosts.connection.login import SSH_PORT, SshLogin, has_answered
+from etcdpilot.hosts.connection.ssh_login import SSH_PORT, SshLogin, has_answered
 from etcdpilot.hosts.foreign.remote_machine import RemoteMachine, SshThread
 from etcdpilot.hosts.setup.measurements import OWN_ADDRESSES
 from etcdpilot.model.advice import Remedy
@@ -25,7 +25,6 @@ from etcdpilot.model.reports.progress import route_listener
 from etcdpilot.model.selection import HostsAsked
 from etcdpilot.model.spec.cluster import HostKeys
 from etcdpilot.model.state.installed import InstalledMember
-from etcdpilot.observing.installed.consumers import FILES
 from etcdpilot.observing.installed.finder import (
     EmptySearch,
     explain_empty_search,
@@ -33,6 +32,7 @@ from etcdpilot.observing.installed.finder import (
     nothing_found,
 )
 from etcdpilot.observing.installed.installations import MENTIONS, USUAL_FILES
+from etcdpilot.observing.installed.local_consumers import FILES
 from etcdpilot.observing.installed.own_machine import (
     access_at,
     choice_line,
@@ -61,7 +61,7 @@ CLOSING_SECONDS = 2.0
 NEEDED_NEXT = (
     "etcdpilot.pki.certificate_parser",
     "etcdpilot.etcd.client",
-    "etcdpilot.observing.members.evidence",
+    "etcdpilot.observing.members.member_evidence",
 )
 
 

@@ -20,7 +20,7 @@ from etcdpilot.model.etcd.peer_urls import urls_in
 from etcdpilot.model.state.installed import InstalledMember
 from etcdpilot.observing.installed.own_machine import client_url, web_urls
 from etcdpilot.pki.certificate_parser import read_certificate
-from etcdpilot.pki.checks import covers
+from etcdpilot.pki.usage_checks import covers
 
 # $1 a name or an address.
 LOCATE = (

@@ -9,12 +9,12 @@ from etcdpilot.backups.bucket_shelf import BucketShelf
 from etcdpilot.backups.keyring import KEY_FILES, read_identities
 from etcdpilot.backups.object_store import ObjectStore
 from etcdpilot.backups.store_urls import open_store
-from etcdpilot.libs.envelope.keys import AgeIdentity
+from etcdpilot.libs.envelope.age_keys import AgeIdentity
 from etcdpilot.model.sentences import clean
 from etcdpilot.model.spec.backups import StoreSpec
 from etcdpilot.model.spec.cluster import ClusterSpec
 from etcdpilot.model.spec.issuers import IMPORTED
-from etcdpilot.model.spec.shared_state import KEYS_VARIABLE
+from etcdpilot.model.spec.shared_state_settings import KEYS_VARIABLE
 from etcdpilot.state.records import CLIENT_CA, IDENTITY, OPERATOR, PASSWORDS
 from etcdpilot.state.shared_store import DirectoryToShare, RecordVault
 from etcdpilot.state.shelf import DirectoryShelf, StateShelf

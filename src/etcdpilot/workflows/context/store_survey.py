@@ -11,7 +11,7 @@ from etcdpilot.backups.catalogue import list_backups
 from etcdpilot.backups.interface import NotThere, SnapshotStore, StorePair, files_in
 from etcdpilot.backups.keyring import Keyring, key_text
 from etcdpilot.backups.stream.chains import Chains
-from etcdpilot.backups.stream.moments import NewestData
+from etcdpilot.backups.stream.recorded_moments import NewestData
 from etcdpilot.backups.stream.segments import SegmentKeys
 from etcdpilot.etcd.transport.probe_deadlines import scaled
 from etcdpilot.libs.snapshot.values import Manifest
@@ -20,7 +20,7 @@ from etcdpilot.model.errors import EtcdpilotError, SpecError
 from etcdpilot.model.reports.member_snapshots import MemberSnapshot
 from etcdpilot.model.spec.backups import BackupSpec, StoreSpec
 from etcdpilot.model.spec.cluster import ClusterSpec
-from etcdpilot.model.spec.shared_state import KEYS_VARIABLE
+from etcdpilot.model.spec.shared_state_settings import KEYS_VARIABLE
 from etcdpilot.state.directory import StateFolder
 from etcdpilot.state.sealed_copy import needs_passphrase
 from etcdpilot.state.store_patience import store_deadline

@@ -14,8 +14,8 @@ from typing import TYPE_CHECKING
 
 from etcdpilot.backups.interface import StorePair
 from etcdpilot.backups.plain_snapshot import BackupInput, private_folder, readable
-from etcdpilot.backups.stream.moments import NotRecorded, locate
 from etcdpilot.backups.stream.point_in_time import rebuilt
+from etcdpilot.backups.stream.recorded_moments import NotRecorded, locate
 from etcdpilot.backups.verification import backups, manifest_beside, snapshot_at, snapshot_named
 from etcdpilot.hosts.data_directory.data_files import SNAPSHOTS, download, listed_files
 from etcdpilot.hosts.scripts.failed_start_scripts import RunScript
@@ -26,7 +26,7 @@ from etcdpilot.model.moments import PastMoment
 from etcdpilot.model.reports.copies import CopyContent, CopyKind, CopyStorage, DataCopy
 from etcdpilot.model.reports.starts import ListedFile
 from etcdpilot.observing.starts.data_files import SnapshotHead, head_at, head_in
-from etcdpilot.observing.starts.member_snapshots import cluster_id_of
+from etcdpilot.observing.starts.snapshot_directories import cluster_id_of
 from etcdpilot.state.records import FORMER, RECORDING
 from etcdpilot.state.store_patience import store_deadline
 from etcdpilot.workflows.context.backup_stores import keyring_of, store_of

@@ -4,8 +4,8 @@ from pathlib import Path
 
 from etcdpilot.model.spec.backups import StoreSpec
 from etcdpilot.model.spec.cluster import ClusterSpec
-from etcdpilot.state.clients import issued_clients
 from etcdpilot.state.directory import StateFolder
+from etcdpilot.state.issued_certificates import issued_clients
 from etcdpilot.state.schedules import InstalledJob, JobKind, is_gone
 from etcdpilot.workflows.context.backup_stores import open_with_login
 

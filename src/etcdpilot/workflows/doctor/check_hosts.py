@@ -11,12 +11,12 @@ from copy import replace
 from typing import TYPE_CHECKING
 
 from etcdpilot.diagnosing.cluster_state import refusal_finding
-from etcdpilot.diagnosing.new_hosts.machines import host_findings
+from etcdpilot.diagnosing.new_hosts.hardware_findings import host_findings
 from etcdpilot.files.environment import child_environment
 from etcdpilot.hosts.setup import measurements
 from etcdpilot.model.reports.host_checks import HERE, HostCheck, HostConditions, HostReport, Link
 from etcdpilot.model.state.restore_record import DEFAULT_QUOTA
-from etcdpilot.observing.names import host_of
+from etcdpilot.observing.dns_lookups import host_of
 from etcdpilot.observing.new_hosts import read_conditions
 from etcdpilot.observing.probes import open_ports
 from etcdpilot.planning.checks.systems import unfit_system_refusals

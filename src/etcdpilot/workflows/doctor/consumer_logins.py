@@ -21,7 +21,7 @@ from etcdpilot.model.findings import Finding, HealthQuestion, Severity
 from etcdpilot.model.knowledge import Known
 from etcdpilot.model.reports.evidence import ClusterEvidence
 from etcdpilot.model.state.client_addresses import place
-from etcdpilot.state.users import usable_password
+from etcdpilot.state.user_passwords import usable_password
 from etcdpilot.workflows.doctor.look import Look
 
 if TYPE_CHECKING:
@@ -57,7 +57,7 @@ async def read_logins(wanted: ClusterSpec) -> list[ConsumerLogin]:
 async def read_login(consumer: ConsumerSpec, wanted: ClusterSpec) -> ConsumerLogin | None:
     """Return None also while its settings name another cluster, whose password they then have."""
     from etcdpilot.observing.certificates.consumer_certificates import named_endpoints
-    from etcdpilot.observing.installed.consumer_files import look_at_consumer
+    from etcdpilot.observing.installed.consumer_host_files import look_at_consumer
     from etcdpilot.rendering.consumer_files import password_user, present_password
 
     user = password_user(consumer, wanted)

@@ -28,7 +28,7 @@ from etcdpilot.workflows.context.external import open_endpoints
 from etcdpilot.workflows.doctor.examinations import has_met_restart
 from etcdpilot.workflows.doctor.look import Look
 from etcdpilot.workflows.doctor.probes import collect_evidence
-from etcdpilot.workflows.doctor.running_change import running_change
+from etcdpilot.workflows.doctor.running_change_probe import running_change
 
 if TYPE_CHECKING:
     from etcdpilot.model.reports.diagnosis import Diagnosis

@@ -47,11 +47,11 @@ from etcdpilot.observing.certificates.certificates_here import (
     of_consumers_on,
 )
 from etcdpilot.rendering.pods import pods_of
-from etcdpilot.state.journal import unfinished_step
 from etcdpilot.state.records import CLIENTS, DETACHED, OLDER_DATA
+from etcdpilot.state.step_journal import unfinished_step
 from etcdpilot.workflows.change.failed_starts import locate_member, look_for_signs
 from etcdpilot.workflows.change.returned_members import HOST_SECONDS
-from etcdpilot.workflows.doctor.records import is_being_replaced
+from etcdpilot.workflows.doctor.record_probes import is_being_replaced
 
 if TYPE_CHECKING:
     from etcdpilot.etcd.cluster_connection import TlsCredentials
@@ -223,7 +223,7 @@ def were_checked_recently(context: ClusterContext, now: datetime) -> bool:
     That saves the logins to the hosts of the consumers.
     """
     from etcdpilot.model.reports.maintenance import Outcome, Task
-    from etcdpilot.state.upkeep import TASKS
+    from etcdpilot.state.upkeep_notes import TASKS
 
     last = context.state.read(TASKS).of(Task.CERTIFICATES)
     return last is not None and last.result.outcome is Outcome.DONE and now - last.ended < RECENTLY

@@ -5,7 +5,7 @@ from collections.abc import Iterator, Sequence
 from contextlib import suppress
 from copy import replace
 
-from etcdpilot.diagnosing.database.histories import answering_copies
+from etcdpilot.diagnosing.database.history_rules import answering_copies
 from etcdpilot.diagnosing.wording.option_edits import installed_as
 from etcdpilot.etcd.cluster_connection import ClientConfig
 from etcdpilot.etcd.endpoints import Endpoint

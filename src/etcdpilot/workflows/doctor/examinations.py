@@ -15,8 +15,8 @@ from typing import TYPE_CHECKING
 
 from etcdpilot.diagnosing.cluster_state import examination_of, is_restarting
 from etcdpilot.diagnosing.faults.start_faults import entries_of, has_run_less, member_for
-from etcdpilot.diagnosing.members.hosts import short_of_space
-from etcdpilot.diagnosing.members.peers import may_be_reconnecting
+from etcdpilot.diagnosing.members.host_rules import short_of_space
+from etcdpilot.diagnosing.members.peer_rules import may_be_reconnecting
 from etcdpilot.diagnosing.thresholds import JUST_STARTED, MANY_RESTARTS
 from etcdpilot.hosts.data_directory.disk_room import disk_use
 from etcdpilot.model.errors import HostFailed
@@ -28,7 +28,7 @@ from etcdpilot.model.state.operations import OperationKind
 from etcdpilot.workflows.change.failed_starts import look_for_signs
 from etcdpilot.workflows.change.member_copies import is_in_doubt, with_copies
 from etcdpilot.workflows.change.room import MeasuredMember, fillers_of
-from etcdpilot.workflows.doctor.past_data import note_detached
+from etcdpilot.workflows.doctor.past_data_probes import note_detached
 from etcdpilot.workflows.doctor.reached_members import ReachedMember, reached_members
 
 if TYPE_CHECKING:

@@ -31,8 +31,8 @@ from etcdpilot.workflows.doctor.look import Look
 
 if TYPE_CHECKING:
     from etcdpilot.hosts.cluster_hosts import ClusterHosts
-    from etcdpilot.model.reports.connections import PortAccess
     from etcdpilot.model.reports.evidence import ClusterEvidence
+    from etcdpilot.model.reports.reachability import PortAccess
     from etcdpilot.model.spec.containers import Engine
     from etcdpilot.model.state.installed import InstalledMember
 

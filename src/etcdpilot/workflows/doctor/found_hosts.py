@@ -23,11 +23,16 @@ from etcdpilot.model.reports.evidence import (
     MemberEvidence,
 )
 from etcdpilot.model.spec.managers import Kubeadm
-from etcdpilot.observing.installed.consumers import files_here, files_on, is_here, with_consumers
 from etcdpilot.observing.installed.host_views import with_host_view
+from etcdpilot.observing.installed.local_consumers import (
+    files_here,
+    files_on,
+    is_here,
+    with_consumers,
+)
 from etcdpilot.observing.installed.moved_nodes import moved_nodes
 from etcdpilot.observing.probes.from_hosts import look_from
-from etcdpilot.observing.starts.memory_kills import memory_kills
+from etcdpilot.observing.starts.engine_memory_kills import memory_kills
 from etcdpilot.rendering.process_options import command_line_options
 
 if TYPE_CHECKING:

@@ -12,8 +12,8 @@ from datetime import UTC, datetime, timedelta
 
 from etcdpilot.catalog.lookup import recognise
 from etcdpilot.diagnosing.cluster_state import quorum_of, standing
-from etcdpilot.diagnosing.members.log_events import is_notable, is_present_error
-from etcdpilot.diagnosing.members.membership import GONE
+from etcdpilot.diagnosing.members.log_findings import is_notable, is_present_error
+from etcdpilot.diagnosing.members.membership_rules import GONE
 from etcdpilot.diagnosing.members.speed import election_witness
 from etcdpilot.drivers.log_readers import LogReader
 from etcdpilot.etcd.transport.probe_deadlines import scaled

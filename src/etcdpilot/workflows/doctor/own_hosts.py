@@ -26,7 +26,7 @@ from etcdpilot.model.reports.evidence import (
 from etcdpilot.model.state.observation import HostObservation, ReturnedMember
 from etcdpilot.model.state.recorded_state import RecordedState
 from etcdpilot.observing.certificates.member_hosts import look_at_hosts
-from etcdpilot.observing.installed.consumers import with_consumers
+from etcdpilot.observing.installed.local_consumers import with_consumers
 from etcdpilot.observing.pods.pod_reports import look_at_pods
 from etcdpilot.observing.recorded_state import remember
 from etcdpilot.platforms.member_files import all_files
@@ -167,14 +167,14 @@ def with_cause(name: str, host: Known[HostObservation] | Unknown) -> HostEvidenc
     host = Known(replace(host.value, files=()))  # some of them hold passwords
     if host.value.process is not None:
         return HostEvidence(name, host)
-    from etcdpilot.observing.starts.causes import (
+    from etcdpilot.observing.starts.log_endings import last_run
+    from etcdpilot.observing.starts.logged_causes import (
         Outlook,
         etcds_own,
         explained,
         for_member,
         words_of,
     )
-    from etcdpilot.observing.starts.log_endings import last_run
 
     lines = etcds_own(last_run(host.value.service.log_tail))
     own_lines = [line for line in lines if not ABOUT_OTHERS.search(words_of(line))]

@@ -7,7 +7,7 @@ from copy import replace
 from typing import TYPE_CHECKING
 
 from etcdpilot.diagnosing.cluster_state import standing
-from etcdpilot.diagnosing.database.data import different_data, different_revisions
+from etcdpilot.diagnosing.database.data_rules import different_data, different_revisions
 from etcdpilot.model.etcd.comparison import Effort
 from etcdpilot.model.knowledge import Known, Unknown
 from etcdpilot.model.reports.evidence import (
@@ -16,12 +16,16 @@ from etcdpilot.model.reports.evidence import (
 from etcdpilot.model.state.observation import EtcdObservation
 from etcdpilot.model.state.recorded_state import RecordedState
 from etcdpilot.model.unreachable import NoAnswer
-from etcdpilot.observing.members.client_paths import admission_of, gateway_users_by_keys, try_names
-from etcdpilot.observing.members.evidence import look_at_members
-from etcdpilot.observing.members.external import require_permission
+from etcdpilot.observing.members.client_path_probes import (
+    admission_of,
+    gateway_users_by_keys,
+    try_names,
+)
+from etcdpilot.observing.members.external_endpoints import require_permission
+from etcdpilot.observing.members.member_evidence import look_at_members
 from etcdpilot.observing.members.signs import known_members, with_own_signs, with_reported_signs
 from etcdpilot.observing.recorded_state import remember_identity
-from etcdpilot.workflows.doctor.answers import with_answers
+from etcdpilot.workflows.doctor.quick_probes import with_answers
 
 if TYPE_CHECKING:
     from etcdpilot.etcd.cluster_connection import ClientConfig, ClusterConnection
@@ -116,7 +120,7 @@ async def write_and_keys(evidence: ClusterEvidence, look: Look) -> ClusterEviden
     If no member answers reads, none is tried.
     """
     from etcdpilot.applying.health import PREFIX, renewal_proofs, write_proof
-    from etcdpilot.observing.keys.contents import look_at_contents
+    from etcdpilot.observing.keys.key_scan import look_at_contents
 
     if not any(isinstance(member.read, Known) for member in evidence.members):
         return replace(evidence, contents=Unknown("no member answers reads"))

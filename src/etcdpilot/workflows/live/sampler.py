@@ -17,7 +17,7 @@ from etcdpilot.libs.snapshot.sizes import group_of
 from etcdpilot.model.errors import ClusterFailed
 from etcdpilot.model.knowledge import Known, Unknown
 from etcdpilot.observing.members.member_status import cause_of, outcome, own_status, read_a_key
-from etcdpilot.observing.probes.metrics import context_of, page, read_metrics, read_page
+from etcdpilot.observing.probes.http_pages import context_of, page, read_metrics, read_page
 from etcdpilot.workflows.change.answers import status_of_cluster
 
 if TYPE_CHECKING:

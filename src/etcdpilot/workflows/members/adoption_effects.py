@@ -7,8 +7,8 @@ from copy import replace
 from datetime import timedelta
 
 from etcdpilot.clusterfile import fields
-from etcdpilot.clusterfile.adopted import SortedSettings, sort_settings
-from etcdpilot.hosts.scripts.write import REPLACED_UNIT_FILES
+from etcdpilot.clusterfile.adopted_cluster_file import SortedSettings, sort_settings
+from etcdpilot.hosts.scripts.write_files import REPLACED_UNIT_FILES
 from etcdpilot.hosts.ssh import SshHost
 from etcdpilot.libs.systemd_files import ServiceUnit
 from etcdpilot.model.advice import mention
@@ -19,7 +19,7 @@ from etcdpilot.model.spec.certificates import DEFAULT_LEAF_LIFETIME, Certificate
 from etcdpilot.model.state.adoptable import AdoptedCluster
 from etcdpilot.observing.installed.adoptable_members import content_or_nothing, runner
 from etcdpilot.pki.certificate_parser import read_certificate
-from etcdpilot.planning.commands.adoption import AdoptionCandidate
+from etcdpilot.planning.commands.adoption_plan import AdoptionCandidate
 from etcdpilot.rendering.certificate_files import LOOPBACK
 
 INSTALLER = (

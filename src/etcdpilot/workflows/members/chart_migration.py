@@ -41,14 +41,14 @@ from etcdpilot.observing.pods.old_charts import look_at_chart, read_stateful_set
 from etcdpilot.observing.pods.pod_access import TRUE, authority_of, dns_name, endpoints_in, pem_at
 from etcdpilot.observing.pods.pod_settings import PodSettings
 from etcdpilot.pki.certificate_parser import chain, read_certificate, read_certificates
-from etcdpilot.pki.checks import covers
+from etcdpilot.pki.usage_checks import covers
 from etcdpilot.planning.checks.old_chart import in_chart
 from etcdpilot.planning.commands.chart_migration import move_in_plan
 from etcdpilot.rendering.pods import pods_of
 from etcdpilot.state.adoptions import given_password
 from etcdpilot.state.directory import StateFolder
 from etcdpilot.state.records import IDENTITY, MACHINES, OPERATIONS, ROOT_PASSWORDS, Identity
-from etcdpilot.state.users import password_record
+from etcdpilot.state.user_passwords import password_record
 from etcdpilot.workflows.change import operations
 from etcdpilot.workflows.change.interface import Change, ChangeOutcome, CurrentFile, Goal
 from etcdpilot.workflows.change.planning_input import look_at_whole_cluster

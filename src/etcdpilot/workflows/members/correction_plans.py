@@ -9,8 +9,8 @@ from etcdpilot.etcd.endpoints import Endpoint
 from etcdpilot.hosts.concurrency import gather_all
 from etcdpilot.hosts.foreign.foreign_member import ForeignMember
 from etcdpilot.libs.identifiers import as_hex
-from etcdpilot.lint.member_files import MemberFiles
-from etcdpilot.lint.releases import EVERY_LINE
+from etcdpilot.lint.checked_releases import EVERY_LINE
+from etcdpilot.lint.installed_files import MemberFiles
 from etcdpilot.lint.start_rules import service_findings
 from etcdpilot.model.corrections import CorrectionFacts, MemberCorrection, merged_edits
 from etcdpilot.model.edits import AccessEdit, MemberEdit, Rejoin
@@ -27,10 +27,10 @@ from etcdpilot.model.steps.correction_steps import CorrectMembers, RecordCorrect
 from etcdpilot.observing.installed.edited_members import after_edits
 from etcdpilot.observing.installed.routes import distinct_url
 from etcdpilot.observing.installed.start_needs import obstacles_on_host
-from etcdpilot.observing.members.evidence import look_at_members
+from etcdpilot.observing.members.member_evidence import look_at_members
 from etcdpilot.observing.starts.failed_starts import examine
 from etcdpilot.planning.commands.corrections import correction_plan, start_refusal
-from etcdpilot.planning.commands.external_members import with_newcomer
+from etcdpilot.planning.commands.external_member_plans import with_newcomer
 from etcdpilot.workflows.change.failed_starts import locate_member
 from etcdpilot.workflows.change.planning_input import look
 from etcdpilot.workflows.context.cluster_context import ClusterContext

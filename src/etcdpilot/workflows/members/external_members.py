@@ -4,7 +4,7 @@ name, or by its ID as etcdctl shows it."""
 from collections.abc import Iterator, Sequence
 from copy import replace
 
-from etcdpilot.diagnosing.members.peer_urls import outdated_peer_urls, real_peer_url
+from etcdpilot.diagnosing.members.peer_url_rules import outdated_peer_urls, real_peer_url
 from etcdpilot.etcd.endpoints import Endpoint
 from etcdpilot.model.addresses import MemberUrl
 from etcdpilot.model.advice import Act, Advice, Command, Remedy, instruct
@@ -23,8 +23,8 @@ from etcdpilot.model.state.operations import OpenOperation, OperationKind, Repla
 from etcdpilot.model.steps.member_steps import AddLearner
 from etcdpilot.observing.installed.host_views import with_host_view
 from etcdpilot.planning.checks.general_checks import with_safe_advice
-from etcdpilot.planning.checks.printed_steps import cluster_of
-from etcdpilot.planning.commands import external_members as planning
+from etcdpilot.planning.checks.manual_step_checks import cluster_of
+from etcdpilot.planning.commands import external_member_plans
 from etcdpilot.workflows.change.peer_reach import has_own_network, try_connection
 from etcdpilot.workflows.change.planning_input import look
 from etcdpilot.workflows.context.cluster_context import ClusterContext, LockedContext
@@ -59,14 +59,14 @@ async def join(context: ClusterContext, name: str, host: str | None) -> Plan:
             remedy="Choose another name for the new member.",
         )
     if known is not None:
-        return planning.join_plan(await look(context), known.name, urls)
+        return external_member_plans.join_plan(await look(context), known.name, urls)
     if there is not None and there.advertise_client_urls:
         raise SpecError(
             f"The member at {urls[0]} was started with the name {there.name}.",
             remedy=Remedy("To go on with it:", Command("member add {}", there.name)),
         )
-    context = context.aimed_at(planning.with_newcomer(context.wanted, name, urls))
-    return await joinable(planning.join_plan(await look(context), name, urls), context)
+    context = context.aimed_at(external_member_plans.with_newcomer(context.wanted, name, urls))
+    return await joinable(external_member_plans.join_plan(await look(context), name, urls), context)
 
 
 async def require_own_way(context: ClusterContext, command: Command) -> None:
@@ -124,8 +124,8 @@ async def substitute(context: ClusterContext, name: str, host: str | None) -> Pl
         )
     urls = peer_urls(old, host) if host else old.advertise_peer_urls
     both = tuple(dict.fromkeys((*old.advertise_peer_urls, *urls)))
-    context = context.aimed_at(planning.with_urls(context.wanted, old.name, both))
-    plan = planning.replace_plan(await look(context), old.name, urls)
+    context = context.aimed_at(external_member_plans.with_urls(context.wanted, old.name, both))
+    plan = external_member_plans.replace_plan(await look(context), old.name, urls)
     return await joinable(with_comparison(plan, manager_of(context.installed), name), context)
 
 
@@ -141,7 +141,7 @@ def with_comparison(plan: Plan, manager: Manager, name: str) -> Plan:
 
 async def joinable(plan: Plan, context: ClusterContext) -> Plan:
     """Refused if the member list has an outdated peer URL: the new member would look there."""
-    from etcdpilot.observing.members.evidence import look_at_members
+    from etcdpilot.observing.members.member_evidence import look_at_members
 
     if plan.refusals or not any(isinstance(each.step, AddLearner) for each in plan.steps):
         return plan
@@ -177,7 +177,7 @@ def replaced(context: ClusterContext) -> tuple[ReplacedMember, ...]:
 
 async def leave(context: ClusterContext, name: str) -> Plan:
     inputs, name = await look(context), require(context, name).name
-    plan = planning.leave_plan(inputs, name)
+    plan = external_member_plans.leave_plan(inputs, name)
     plan = replace(plan, warnings=(*plan.warnings, *last_endpoint_warnings(name, inputs)))
     return await with_restart_check(plan, name, inputs, context.installed)
 
@@ -200,21 +200,21 @@ def last_endpoint_warnings(name: str, inputs: PlanningInput) -> Iterator[str]:
 
 
 async def promote(context: ClusterContext) -> Plan:
-    return planning.promote_plan(await look(context))
+    return external_member_plans.promote_plan(await look(context))
 
 
 async def move(context: ClusterContext, name: str, host: str) -> Plan:
     member = require(context, name)
     inputs, urls = await look(context), peer_urls(member, host)
-    plan = planning.move_plan(inputs, member.name, urls)
+    plan = external_member_plans.move_plan(inputs, member.name, urls)
     if plan.refusals and await listens_at(urls, member.name, context):
-        return planning.move_plan(inputs, member.name, urls, listens_there=True)
+        return external_member_plans.move_plan(inputs, member.name, urls, listens_there=True)
     return plan
 
 
 async def listens_at(urls: tuple[str, ...], name: str, context: ClusterContext) -> bool:
     """Whether these URLs only correct an outdated entry of the member list."""
-    from etcdpilot.observing.members.evidence import look_at_members
+    from etcdpilot.observing.members.member_evidence import look_at_members
 
     evidence = await look_at_members(context.connection, effort=Effort.NONE)
     real = (real_peer_url(each, evidence) for each in evidence.members if each.name == name)

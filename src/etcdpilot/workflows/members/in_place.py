@@ -12,7 +12,7 @@ from etcdpilot.hosts.foreign.foreign_member import ForeignMember
 from etcdpilot.model.edits import MemberEdit, Rejoin
 from etcdpilot.model.etcd.etcd_values import why_not_meant
 from etcdpilot.model.spec.cluster import ClientAccess, RosterEntry
-from etcdpilot.model.spec.external import external_cluster
+from etcdpilot.model.spec.external_cluster import external_cluster
 from etcdpilot.observing.installed.routes import distinct_url
 from etcdpilot.observing.members.member_status import DECIDING_SECONDS, ask
 from etcdpilot.state.directory import StateFolder, state_home

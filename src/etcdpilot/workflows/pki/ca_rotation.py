@@ -18,11 +18,11 @@ from etcdpilot.model.sentences import listed
 from etcdpilot.model.spec.cluster import ClusterSpec
 from etcdpilot.model.state.recorded_state import IssuedClient
 from etcdpilot.model.state.rotation import PHASES, RotationPhase
-from etcdpilot.observing.certificates.client_files import look_at_clients
+from etcdpilot.observing.certificates.issued_client_files import look_at_clients
 from etcdpilot.observing.recorded_state import remember
-from etcdpilot.planning.commands.rotation import clients_of_old_authority, rotation_plan
-from etcdpilot.state.clients import note_clients
+from etcdpilot.planning.commands.rotation_plan import clients_of_old_authority, rotation_plan
 from etcdpilot.state.directory import LockedState, StateFolder
+from etcdpilot.state.issued_certificates import note_clients
 from etcdpilot.state.records import RETIRED_AUTHORITIES
 from etcdpilot.workflows.change import planning_input
 from etcdpilot.workflows.change.interface import Change, ChangeOutcome, Goal

@@ -33,13 +33,13 @@ from etcdpilot.pki.certificate_parser import (
     read_certificate,
     request_facts,
 )
-from etcdpilot.pki.checks import CertificateContext, lifetime
-from etcdpilot.pki.keys import load_key, public_key_digest
+from etcdpilot.pki.private_keys import load_key, public_key_digest
 from etcdpilot.pki.remedies import IssuedBy
+from etcdpilot.pki.usage_checks import CertificateContext, lifetime
 from etcdpilot.rendering.certificate_files import LOOPBACK, wanted_requests
-from etcdpilot.state.certificate_requests import RequestFolder
 from etcdpilot.state.directory import LockedState, StateFolder
 from etcdpilot.state.lock import locked
+from etcdpilot.state.request_records import RequestFolder
 from etcdpilot.workflows.context import cluster_context
 from etcdpilot.workflows.context.machines import former_machines
 

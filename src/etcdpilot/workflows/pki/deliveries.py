@@ -15,13 +15,18 @@ from etcdpilot.model.sentences import listed
 from etcdpilot.model.spec.cluster import ClusterSpec
 from etcdpilot.model.state.recorded_state import IssuedClient
 from etcdpilot.model.units import time_text
-from etcdpilot.observing.certificates.client_files import SeenClient, look_at_clients
+from etcdpilot.observing.certificates.issued_client_files import SeenClient, look_at_clients
 from etcdpilot.observing.clock import SystemClock
-from etcdpilot.state.clients import forget_clients, issued_clients, note_clients, place_of
 from etcdpilot.state.directory import LockedState, StateFolder
-from etcdpilot.state.journal import Journal
+from etcdpilot.state.issued_certificates import (
+    forget_clients,
+    issued_clients,
+    note_clients,
+    place_of,
+)
 from etcdpilot.state.lock import locked, user
-from etcdpilot.state.upkeep import TASKS, end_problems
+from etcdpilot.state.step_journal import Journal
+from etcdpilot.state.upkeep_notes import TASKS, end_problems
 from etcdpilot.workflows.change.state_in_backups import renew_state_copy
 from etcdpilot.workflows.context.cluster import Cluster
 from etcdpilot.workflows.context.dry_run import end_if_dry

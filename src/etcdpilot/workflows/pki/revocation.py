@@ -16,14 +16,14 @@ from etcdpilot.model.sentences import listed
 from etcdpilot.model.spec.revocations import EMPTY_LIST, RevokedSerial
 from etcdpilot.model.state.serials import Serials
 from etcdpilot.model.units import plural
-from etcdpilot.observing.certificates.client_files import unrecorded_certificates
+from etcdpilot.observing.certificates.issued_client_files import unrecorded_certificates
 from etcdpilot.pki.authority import CLOCK_TOLERANCE
 from etcdpilot.planning.checks.general_checks import plan_of
-from etcdpilot.planning.checks.revocations import bypass_refusals, no_list_refusals
-from etcdpilot.planning.commands import revoke
-from etcdpilot.planning.converge import revocations
-from etcdpilot.planning.converge.watches import open_watches
-from etcdpilot.state.clients import recorded_serials
+from etcdpilot.planning.checks.revocation_checks import bypass_refusals, no_list_refusals
+from etcdpilot.planning.commands import revoke_plan
+from etcdpilot.planning.converge import revocation_changes
+from etcdpilot.planning.converge.watch_restarts import open_watches
+from etcdpilot.state.issued_certificates import recorded_serials
 from etcdpilot.state.records import CLIENTS, SERIALS
 from etcdpilot.workflows.change import operations, planning_input
 from etcdpilot.workflows.change.interface import Change, Goal
@@ -35,7 +35,7 @@ from etcdpilot.workflows.pki.deliveries import end_problems_of
 class Revocation(Struct, frozen=True):
     """What `pki revoke` has achieved, by a look at the members afterwards."""
 
-    selection: revoke.SelectedCertificates
+    selection: revoke_plan.SelectedCertificates
     refusing: tuple[str, ...]  # members that have the list, and read it
     waiting: tuple[str, ...]  # the other members, such as those on unreachable hosts
     connected: tuple[str, ...]  # members that may still have connections from before
@@ -51,7 +51,7 @@ class Revocation(Struct, frozen=True):
                 f"{plural(len(unknown), 'certificate')} of {name} could not be revoked.",
                 why="An earlier release has recorded no serial number, and the file is not here. "
                 f"The members accept {name} until {ends:%Y-%m-%d}.",
-                remedy=Remedy("Only a new CA ends that sooner:", revoke.ROTATE),
+                remedy=Remedy("Only a new CA ends that sooner:", revoke_plan.ROTATE),
             )
         if self.waiting:
             return LeftUnhealthy(
@@ -69,7 +69,7 @@ class Revoking:
     name: str
     show: Callable[[Revocation], None]
     only_replaced: bool
-    selection: revoke.SelectedCertificates | None = None
+    selection: revoke_plan.SelectedCertificates | None = None
     # The labels of the clients' certificates, before.
     watched: set[str] = field(default_factory=set)
 
@@ -87,7 +87,9 @@ class Revoking:
             raise SpecError(what, remedy=Remedy("To see which:", Command("doctor")))
         inputs = await planning_input.look_at_whole_cluster(context)
         serials = known_serials(context, inputs.now)
-        self.selection = revoke.select(self.name, serials, inputs, only_replaced=self.only_replaced)
+        self.selection = revoke_plan.select(
+            self.name, serials, inputs, only_replaced=self.only_replaced
+        )
         refusals = (*filter(None, [self.selection.refusal]), *bypass_refusals(inputs))
         if refusals:
             return plan_of(inputs, refusals=refusals)
@@ -101,11 +103,11 @@ class Revoking:
         entries = (RevokedSerial(x.serial, inputs.now, True) for x in self.selection.revoked)
         longer = (inputs.recorded.revoked or EMPTY_LIST).plus(entries)
         inputs = with_list(context.state, inputs, longer)
-        if not revoke.lack_options(inputs):
-            return revoke.revocation_plan(inputs)
+        if not revoke_plan.lack_options(inputs):
+            return revoke_plan.revocation_plan(inputs)
         first_lists = operations.plan_from_inputs(context, inputs, ends_watches=True)
-        unfinished = tuple(revoke.unfinished_refusals(inputs, first_lists))
-        warnings = (revoke.first_lists_warning(inputs), *first_lists.warnings)
+        unfinished = tuple(revoke_plan.unfinished_refusals(inputs, first_lists))
+        warnings = (revoke_plan.first_lists_warning(inputs), *first_lists.warnings)
         return replace(
             first_lists, refusals=(*first_lists.refusals, *unfinished), warnings=warnings
         )
@@ -122,8 +124,12 @@ class Revoking:
         members = inputs.wanted.names & inputs.observed.membership.names
         refusing = []
         for member, host in inputs.observed.with_hosts(inputs.wanted.members):
-            present = revocations.list_on(member, host)
-            if present and serials <= present.serials and revocations.reads_list(member, host):
+            present = revocation_changes.list_on(member, host)
+            if (
+                present
+                and serials <= present.serials
+                and revocation_changes.reads_list(member, host)
+            ):
                 refusing.append(member.name)
         watches = open_watches(inputs)
         self.show(
@@ -153,7 +159,7 @@ def unrecorded_before(serials: Serials, inputs: PlanningInput) -> datetime | Non
 
 
 def nothing_to_revoke(
-    selection: revoke.SelectedCertificates, serials: Serials, inputs: PlanningInput
+    selection: revoke_plan.SelectedCertificates, serials: Serials, inputs: PlanningInput
 ) -> SpecError:
     """Explain that a name has no certificate to revoke, or none that is known here."""
     name = selection.name
@@ -171,5 +177,5 @@ def nothing_to_revoke(
         unrecorded = (
             f"Serial numbers are recorded only since {began:%Y-%m-%d}. To end an older certificate:"
         )
-        remedy = Remedy(remedy, unrecorded, revoke.ROTATE)
+        remedy = Remedy(remedy, unrecorded, revoke_plan.ROTATE)
     return SpecError(what, why=why, remedy=remedy)

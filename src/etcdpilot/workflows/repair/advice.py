@@ -76,7 +76,7 @@ def during_change(diagnosis: Diagnosis) -> Diagnosis | None:
 
     That change holds the lock, so no repair is offered. Return None if there is no such change.
     """
-    from etcdpilot.diagnosing.members.running_change import WAIT, during, other_faults
+    from etcdpilot.diagnosing.members.running_change_findings import WAIT, during, other_faults
 
     change, evidence = diagnosis.change, diagnosis.evidence
     members = members_of(evidence) or evidence.members

@@ -18,7 +18,7 @@ from etcdpilot.workflows.context.cluster_context import ClusterContext
 from etcdpilot.workflows.repair.report import RepairReport
 
 if TYPE_CHECKING:
-    from etcdpilot.backups.save import Saved
+    from etcdpilot.backups.saving import Saved
 
 
 @dataclass

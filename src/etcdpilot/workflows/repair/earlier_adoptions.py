@@ -33,7 +33,7 @@ def earlier_adoption(evidence: ClusterEvidence, *, are_ours: bool) -> Path | Non
     for file in sorted(state_home().glob(WRITTEN_BY_REPAIR)):
         if file.with_name(ONLY_DESCRIBED).exists() and not are_ours:
             continue
-        from etcdpilot.workflows.members.adopt import logins_of
+        from etcdpilot.workflows.members.adopt_cluster import logins_of
 
         wanted, _ = read_file(file)
         hosts = {each.host for each in logins_of(evidence.member_logins)}

@@ -57,7 +57,7 @@ from etcdpilot.model.reports.survivors import RECOVERIES
 from etcdpilot.planning.repair.faults import INTERRUPTED
 from etcdpilot.state.store_patience import store_patience
 from etcdpilot.workflows.context.cluster import Cluster
-from etcdpilot.workflows.doctor.root_password import password_refusal
+from etcdpilot.workflows.doctor.password_recovery import password_refusal
 from etcdpilot.workflows.repair.causes import show_causes, show_doubts, why_uncompared
 from etcdpilot.workflows.repair.failed_probes import failed_probes
 from etcdpilot.workflows.repair.guesses import question_about_guess, wording_of

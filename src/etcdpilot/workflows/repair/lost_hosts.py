@@ -8,11 +8,11 @@ from copy import replace
 from etcdpilot.model.advice import REPAIR_ON_HOSTS, Remedy
 from etcdpilot.model.next_step import ManualTask, NextStep, Question, Topic
 from etcdpilot.model.repair_picture import Seat
-from etcdpilot.model.reports.connections import LostMemberProbes
 from etcdpilot.model.reports.diagnosis import Diagnosis
 from etcdpilot.model.reports.evidence import ClusterEvidence
 from etcdpilot.model.reports.histories import sides_of
 from etcdpilot.model.reports.member_view import HostAccess, MemberView
+from etcdpilot.model.reports.reachability import LostMemberProbes
 from etcdpilot.model.state.recorded_state import LostHost
 from etcdpilot.observing.probes.from_hosts import look_from
 from etcdpilot.workflows.change.lost_hosts import (

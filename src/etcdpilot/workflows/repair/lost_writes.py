@@ -21,7 +21,7 @@ from copy import replace
 from datetime import UTC, datetime
 from pathlib import Path
 
-from etcdpilot.diagnosing.database.past_data import ACCEPT
+from etcdpilot.diagnosing.database.past_data_rules import ACCEPT
 from etcdpilot.diagnosing.faults.start_faults import failed_members
 from etcdpilot.libs.snapshot.bbolt import BoltFile, Corrupt
 from etcdpilot.libs.snapshot.mvcc import read_revisions
@@ -56,7 +56,7 @@ from etcdpilot.workflows.context.cluster import Cluster
 from etcdpilot.workflows.context.copy_sites import foreign_sites
 from etcdpilot.workflows.context.external import open_endpoints
 from etcdpilot.workflows.context.loss_survey import LossSurvey
-from etcdpilot.workflows.doctor import past_data
+from etcdpilot.workflows.doctor import past_data_probes
 from etcdpilot.workflows.repair.foreign.foreign_members import ForeignMembers
 from etcdpilot.workflows.repair.interface import RepairPlatform, RepairRun
 from etcdpilot.workflows.repair.next_step import is_about_loss, repairs_in
@@ -310,4 +310,4 @@ def question_about(loss: Finding) -> Question:
 async def accept(evidence: ClusterEvidence, cluster: Cluster) -> None:
     """Record that the user accepts the lost writes, so that `doctor` no longer reports them."""
     async with cluster.open(needs_members=False) as context:
-        await past_data.accept_losses(evidence, context)
+        await past_data_probes.accept_losses(evidence, context)

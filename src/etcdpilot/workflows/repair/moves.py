@@ -28,12 +28,12 @@ from etcdpilot.model.plans.plans import Plan, Refusal
 from etcdpilot.model.repair_picture import Cure, Move, Picture
 from etcdpilot.model.reports.histories import differences_in
 from etcdpilot.model.steps.space_steps import DisarmCorrupt
-from etcdpilot.observing.members.evidence import look_at_members
+from etcdpilot.observing.members.member_evidence import look_at_members
 from etcdpilot.planning.checks.general_checks import NO_HOST_CHANGES, plan_of
 from etcdpilot.planning.repair.faults import FULL, cause_of, faults_in
 from etcdpilot.workflows.change.interface import Change, Goal
 from etcdpilot.workflows.change.planning_input import look
-from etcdpilot.workflows.commands import changes
+from etcdpilot.workflows.commands import command_changes
 from etcdpilot.workflows.context.cluster import Cluster
 from etcdpilot.workflows.context.cluster_context import ClusterContext
 from etcdpilot.workflows.repair.interface import RepairPlatform
@@ -140,9 +140,9 @@ def open_request(request: RepairRequest, cluster: Cluster) -> AbstractAsyncConte
     deed, lost = request.deed, request.lost
     if deed in (Deed.RECOVER_QUORUM, Deed.RECOVER_DATA):
         member = request.member or None
-        return changes.recover_from_members(deed.value, cluster, lost=lost, member=member)
+        return command_changes.recover_from_members(deed.value, cluster, lost=lost, member=member)
     if deed in (Deed.RESTORE_LATEST, Deed.FINISH_RESTORE):
-        return changes.restore(
+        return command_changes.restore(
             cluster, "latest" if deed is Deed.RESTORE_LATEST else None, lost=lost
         )
     return nullcontext(change_of(request, cluster))
@@ -153,35 +153,35 @@ def change_of(request: RepairRequest, cluster: Cluster) -> Change:  # noqa: C901
     member, host = request.member, request.host
     match request.deed:
         case Deed.APPLY:
-            return changes.apply()
+            return command_changes.apply()
         case Deed.UP:
-            return changes.up()
+            return command_changes.up()
         case Deed.RESTART:
-            return changes.restart(member=[member] if member else [])
+            return command_changes.restart(member=[member] if member else [])
         case Deed.DEFRAGMENT:
-            return changes.defrag()
+            return command_changes.defrag()
         case Deed.COMPACT_OLD:
-            return changes.recover_nospace()
+            return command_changes.recover_nospace()
         case Deed.COMPACT_ALL:
-            return changes.recover_nospace(keep_history=0)
+            return command_changes.recover_nospace(keep_history=0)
         case Deed.DISARM:
             return Change("repair", plan_disarming, goal=Goal.KEEP_HEALTHY)
         case Deed.REMOVE_MEMBER:
-            return changes.member_remove(cluster, member)
+            return command_changes.member_remove(cluster, member)
         case Deed.REPLACE_MEMBER:
-            return changes.member_replace(cluster, member, host or None)
+            return command_changes.member_replace(cluster, member, host or None)
         case Deed.UPDATE_MEMBER:
-            return changes.member_update(cluster, member, host)
+            return command_changes.member_update(cluster, member, host)
         case Deed.PROMOTE:
-            return changes.member_promote()
+            return command_changes.member_promote()
         case Deed.RENEW:
-            return changes.pki_renew()
+            return command_changes.pki_renew()
         case Deed.RESCUE | Deed.RESCUE_WITH_NEW_CA:
-            return changes.pki_rescue(new_ca=request.deed is Deed.RESCUE_WITH_NEW_CA)
+            return command_changes.pki_rescue(new_ca=request.deed is Deed.RESCUE_WITH_NEW_CA)
         case Deed.ROTATE_CA:
-            return changes.pki_rotate_ca()
+            return command_changes.pki_rotate_ca()
         case Deed.RESET_PASSWORD:
-            return changes.recover_password()
+            return command_changes.recover_password()
     raise AssertionError(f"{request.deed} needs `open_request`")
 
 

@@ -6,8 +6,8 @@ from dataclasses import dataclass
 from itertools import chain
 
 from etcdpilot.applying.ca_signer import SET_SIGNER_BACK, SignerChanged
-from etcdpilot.diagnosing.database.data import comparing_sides
-from etcdpilot.diagnosing.database.histories import title_for_keeping, way_to_keep
+from etcdpilot.diagnosing.database.data_rules import comparing_sides
+from etcdpilot.diagnosing.database.history_rules import title_for_keeping, way_to_keep
 from etcdpilot.diagnosing.faults.start_faults import failed_members
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.code_names import DIFFERENT_CLUSTERS, DIFFERENT_DATA, DISK_FAULT, SPLIT_BRAIN

@@ -15,7 +15,7 @@ from etcdpilot.workflows.change.lost_hosts import recorded_lost
 from etcdpilot.workflows.context.cluster import Cluster
 from etcdpilot.workflows.context.cluster_context import ClusterContext
 from etcdpilot.workflows.doctor.diagnose import diagnose
-from etcdpilot.workflows.doctor.past_data import note_losses
+from etcdpilot.workflows.doctor.past_data_probes import note_losses
 from etcdpilot.workflows.repair.interface import RepairPlatform, RepairRun
 from etcdpilot.workflows.repair.own.own_obstacles import without_ca_key
 from etcdpilot.workflows.repair.platform_choice import open_platform

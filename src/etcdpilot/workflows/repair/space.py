@@ -10,9 +10,9 @@ from contextlib import suppress
 from copy import replace
 from typing import TYPE_CHECKING
 
+from etcdpilot.diagnosing.advice_checks import with_judged_steps
 from etcdpilot.diagnosing.cluster_state import statuses_of
-from etcdpilot.diagnosing.database.data import quota_of
-from etcdpilot.diagnosing.printed_steps import with_judged_steps
+from etcdpilot.diagnosing.database.data_rules import quota_of
 from etcdpilot.model.advice import Remedy
 from etcdpilot.model.errors import EtcdpilotError
 from etcdpilot.model.etcd.answers import AlarmType, MemberStatus
@@ -20,16 +20,16 @@ from etcdpilot.model.etcd.space import Compaction, SpaceForecast, is_nearly_full
 from etcdpilot.model.findings import Finding
 from etcdpilot.model.knowledge import Known
 from etcdpilot.model.next_step import Deed, Question, Repair, RepairRequest, Topic
-from etcdpilot.model.reports.contents import Contents
-from etcdpilot.model.reports.diagnosis import Diagnosis
-from etcdpilot.model.reports.evidence import ClusterEvidence, active_alarms
-from etcdpilot.model.reports.room import (
+from etcdpilot.model.reports.database_room import (
     DELETE_HISTORY,
     has_much_history,
     quota_edits,
     usage_text,
     way_to_fewer_keys,
 )
+from etcdpilot.model.reports.diagnosis import Diagnosis
+from etcdpilot.model.reports.evidence import ClusterEvidence, active_alarms
+from etcdpilot.model.reports.scanned_keys import Contents
 from etcdpilot.model.units import size
 from etcdpilot.observing.keys.key_history import oldest_revision
 from etcdpilot.planning.repair.faults import FULL

@@ -12,14 +12,13 @@ from etcdpilot.clusterfile.loaded import FilePlace
 from etcdpilot.files.user_files import folder_of, read_text
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import Refused, SpecError
-from etcdpilot.model.reports.shared_state import ExposedSecret, SharedFrom, SharingPlan
+from etcdpilot.model.reports.shared_state_results import ExposedSecret, SharedFrom, SharingPlan
 from etcdpilot.model.spec.cluster import ClusterSpec
-from etcdpilot.model.spec.shared_state import KEYS_VARIABLE
+from etcdpilot.model.spec.shared_state_settings import KEYS_VARIABLE
 from etcdpilot.model.spec.users import ROOT
 from etcdpilot.observing.clock import SystemClock
 from etcdpilot.state.directory import StateFolder
 from etcdpilot.state.export import exported_records
-from etcdpilot.state.journal import ABOUT_STATE, appended, line_of
 from etcdpilot.state.lock import this_process
 from etcdpilot.state.records import (
     AUTHORITIES,
@@ -39,9 +38,10 @@ from etcdpilot.state.shared_document import SharedDocument, records_in
 from etcdpilot.state.shared_problems import PULL, StateFault
 from etcdpilot.state.shared_store import RecordVault
 from etcdpilot.state.shelf import require_conditional_writes
+from etcdpilot.state.step_journal import ABOUT_STATE, appended, line_of
 from etcdpilot.state.store import RecordDirectory, keep_elsewhere
-from etcdpilot.state.upkeep import ACCEPTED, HISTORY, NOTICES, PROPOSALS, TASKS
-from etcdpilot.state.users import password_record
+from etcdpilot.state.upkeep_notes import ACCEPTED, HISTORY, NOTICES, PROPOSALS, TASKS
+from etcdpilot.state.user_passwords import password_record
 from etcdpilot.state.vault import BEGUN, Vault, VaultSight
 from etcdpilot.workflows.change.edited_file import replace_text
 from etcdpilot.workflows.context.cluster import Cluster

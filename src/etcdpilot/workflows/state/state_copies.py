@@ -110,7 +110,7 @@ def recovery_key(public: str, key: str | None, passphrase: Callable[[], str]) ->
         )
     if not sealed_copy.is_for_age(public):
         return sealed_copy.private_key_for(public, read_password(Path(key)).strip())
-    from etcdpilot.libs.envelope.keys import identities_in
+    from etcdpilot.libs.envelope.age_keys import identities_in
 
     text = read_text(Path(key), DECRYPTION_KEY)
     try:

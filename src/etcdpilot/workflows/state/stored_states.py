@@ -236,7 +236,7 @@ def at_site(applied: AppliedFile, site: ClusterSpec) -> AppliedFile | None:
 
     Its other edits stay pending. The history is dropped, so that no file counts as outdated.
     """
-    from etcdpilot.clusterfile.settings import settings_of
+    from etcdpilot.clusterfile.written_settings import settings_of
     from etcdpilot.planning.checks.outdated import differences, in_force, is_tunable
     from etcdpilot.planning.repair.goal import with_values
     from etcdpilot.workflows.change.restore_edits import OF_SITE

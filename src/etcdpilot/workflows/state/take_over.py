@@ -30,7 +30,7 @@ from etcdpilot.model.state.observation import Observation
 from etcdpilot.model.state.operations import OpenOperation, OperationKind
 from etcdpilot.observing.certificates.member_hosts import look_at_hosts
 from etcdpilot.observing.clock import SystemClock
-from etcdpilot.observing.generations import read_generations
+from etcdpilot.observing.host_generations import read_generations
 from etcdpilot.observing.lost_state import identity_of_hosts, marker
 from etcdpilot.observing.recorded_state import open_connection
 from etcdpilot.planning.checks.outdated import outdated_file
@@ -39,7 +39,7 @@ from etcdpilot.rendering.process_options import running_options
 from etcdpilot.state import records
 from etcdpilot.state.directory import LockedState, StateFolder
 from etcdpilot.state.export import import_state, move_records
-from etcdpilot.state.generations import digests_of_parts
+from etcdpilot.state.generation_records import digests_of_parts
 from etcdpilot.state.lock import locked
 from etcdpilot.state.record_types import file_record
 from etcdpilot.state.records import CONTROLLER, IDENTITY, IMPORTING
@@ -50,7 +50,7 @@ from etcdpilot.state.shared_problems import StateFault
 from etcdpilot.state.shared_store import RecordVault
 from etcdpilot.state.shelf import DirectoryShelf
 from etcdpilot.state.store import LAST_COPY_FILE, RecordPlaces
-from etcdpilot.state.users import digest_of, note_login, password_of, password_record
+from etcdpilot.state.user_passwords import digest_of, note_login, password_of, password_record
 from etcdpilot.state.vault import BEGUN
 from etcdpilot.workflows.change import planning_input
 from etcdpilot.workflows.change.cluster_lock import hosts_locked, write_pending_records

@@ -13,7 +13,7 @@ from etcdpilot.model.addresses import PROXIES
 from etcdpilot.model.advice import Advice, Command, Remedy
 from etcdpilot.model.errors import Refused, SpecError
 from etcdpilot.model.spec.backups import plain_schedule
-from etcdpilot.planning.commands.maintenance import default_schedule
+from etcdpilot.planning.commands.maintenance_tasks import default_schedule
 from etcdpilot.rendering.schedule import Job, cron_line
 from etcdpilot.state.directory import StateFolder
 from etcdpilot.state.schedules import JobKind, is_gone, unit_name

@@ -1,1 +1,1 @@
-"""The command `upkeep`: the automatic maintenance. Start reading in `maintenance.py`."""
+"""The command `upkeep`: the automatic maintenance. Start reading in `maintenance_run.py`."""

@@ -10,7 +10,7 @@ from etcdpilot.model.errors import SpecError
 from etcdpilot.model.reports.maintenance import AcceptedWarning, is_named
 from etcdpilot.model.sentences import quoted
 from etcdpilot.state.directory import StateFolder
-from etcdpilot.state.upkeep import ACCEPTED, read_problems
+from etcdpilot.state.upkeep_notes import ACCEPTED, read_problems
 from etcdpilot.workflows.context.dry_run import end_if_dry
 from etcdpilot.workflows.upkeep.backup_warnings import reopen_deletions
 

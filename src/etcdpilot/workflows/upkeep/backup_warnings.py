@@ -21,10 +21,10 @@ from etcdpilot.model.spec.backups import FullerBackup
 from etcdpilot.model.spec.cluster import ClusterSpec
 from etcdpilot.model.units import plural
 from etcdpilot.observing.keys.key_counts import count_differences
-from etcdpilot.planning.commands.maintenance import DAILY, intervals
+from etcdpilot.planning.commands.maintenance_tasks import DAILY, intervals
 from etcdpilot.state.directory import StateFolder
 from etcdpilot.state.records import FULLER_BACKUPS
-from etcdpilot.state.upkeep import ACCEPTED
+from etcdpilot.state.upkeep_notes import ACCEPTED
 
 MANY_KEYS = 100  # from here on, a loss of nine tenths counts like that of all
 NOTABLY_MORE = 1.1  # times the keys: then a second backup of one deletion is spared too

@@ -22,10 +22,10 @@ from etcdpilot.model.reports.maintenance import (
 )
 from etcdpilot.model.spec.upkeep_policy import Proposal
 from etcdpilot.state.directory import StateFolder
-from etcdpilot.state.upkeep import ACCEPTED, TASKS, read_proposals
+from etcdpilot.state.upkeep_notes import ACCEPTED, TASKS, read_proposals
 from etcdpilot.workflows.context.cluster import Cluster
-from etcdpilot.workflows.doctor.running_change import running_change
-from etcdpilot.workflows.doctor.timers import TIMER_CODES, timer_findings
+from etcdpilot.workflows.doctor.running_change_probe import running_change
+from etcdpilot.workflows.doctor.timer_probes import TIMER_CODES, timer_findings
 
 
 def current_problems(

@@ -10,7 +10,7 @@ from msgspec import Struct
 from etcdpilot.backups.catalogue import mark_proved, state_copies_of
 from etcdpilot.backups.interface import SnapshotStore
 from etcdpilot.backups.keyring import KEY_FILES
-from etcdpilot.backups.save import Saved
+from etcdpilot.backups.saving import Saved
 from etcdpilot.backups.verification import snapshot_named
 from etcdpilot.libs.snapshot.values import Manifest
 from etcdpilot.model.advice import Command, Remedy

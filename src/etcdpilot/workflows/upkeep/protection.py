@@ -40,8 +40,8 @@ from etcdpilot.workflows.context.backup_stores import single_store
 from etcdpilot.workflows.context.cluster import Cluster, require_records
 from etcdpilot.workflows.context.cluster_context import ClusterContext
 from etcdpilot.workflows.context.cluster_file import interpret
-from etcdpilot.workflows.upkeep.access import write_to_stores
 from etcdpilot.workflows.upkeep.recovery_key import RecoveryKey, choose_key, require_safe_place
+from etcdpilot.workflows.upkeep.run_access import write_to_stores
 
 COMMAND = "upkeep install"
 FILE_KEYS = ("credentials-file", "ca-file")

@@ -13,7 +13,7 @@ from etcdpilot.files.misplaced_secrets import require_path
 from etcdpilot.files.permissions import require_private, user_name
 from etcdpilot.files.secret_files import keep_out_of_git
 from etcdpilot.files.user_files import read_text
-from etcdpilot.libs.envelope.keys import public_key_of
+from etcdpilot.libs.envelope.age_keys import public_key_of
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import SpecError
 from etcdpilot.model.inputs import DECRYPTION_KEY

@@ -25,12 +25,12 @@ from etcdpilot.model.reports.maintenance import NOTHING_CHECKED, Outcome, Task, 
 from etcdpilot.model.selection import Selection
 from etcdpilot.model.sentences import clean
 from etcdpilot.model.spec.upkeep_policy import Notice, NotifySpec
-from etcdpilot.planning.commands.maintenance import new_notices, still_known
+from etcdpilot.planning.commands.maintenance_tasks import new_notices, still_known
 from etcdpilot.releases.local_binaries import programs_on_path
 from etcdpilot.rendering.messenger import PATIENCE, request_for
 from etcdpilot.rendering.schedule import MESSENGER_CHECKSUM, MESSENGER_SOCKET, checksum_of
 from etcdpilot.state.notify_memory import amend_memory
-from etcdpilot.state.upkeep import NOTICES, read_problems, read_proposals
+from etcdpilot.state.upkeep_notes import NOTICES, read_problems, read_proposals
 
 if TYPE_CHECKING:
     from etcdpilot.workflows.upkeep.unattended import MaintainedCluster

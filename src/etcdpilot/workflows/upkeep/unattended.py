@@ -28,8 +28,8 @@ from etcdpilot.model.units import time_text
 from etcdpilot.observing.clock import Clock, SystemClock
 from etcdpilot.planning.checks.general_checks import plan_of
 from etcdpilot.planning.commands.apply import unfinished
-from etcdpilot.planning.commands.maintenance import reason_to_wait
-from etcdpilot.planning.commands.space import Worth
+from etcdpilot.planning.commands.maintenance_tasks import reason_to_wait
+from etcdpilot.planning.commands.space_plans import Worth
 from etcdpilot.planning.repair.policy import (
     has_never_started,
     is_still_dead,
@@ -38,15 +38,15 @@ from etcdpilot.planning.repair.policy import (
 )
 from etcdpilot.state.directory import StateFolder
 from etcdpilot.state.stopped_members import recorded_stops
-from etcdpilot.state.upkeep import HISTORY, drop_proposal, save_proposal
+from etcdpilot.state.upkeep_notes import HISTORY, drop_proposal, save_proposal
 from etcdpilot.workflows.change import operations, planning_input
 from etcdpilot.workflows.change.applied_file import as_applied, keep_if_applied
 from etcdpilot.workflows.change.applied_retention import recorded_file
 from etcdpilot.workflows.change.interface import Change, CurrentFile, Goal, Origin
 from etcdpilot.workflows.context.cluster_context import with_retired
 from etcdpilot.workflows.context.machines import note_second_replacement
-from etcdpilot.workflows.members.membership import assume_replacement
-from etcdpilot.workflows.pki import certificates
+from etcdpilot.workflows.members.member_edits import assume_replacement
+from etcdpilot.workflows.pki import certificate_commands
 
 if TYPE_CHECKING:
     from etcdpilot.model.plans.events import Event
@@ -213,23 +213,23 @@ def what_was_done(plan: Plan | None) -> list[str]:
 def change_for(change: AutomaticChange) -> Change:
     """Return the change for the maintenance, or for a person who applies its proposal. Neither
     applies a pending edit of the cluster file."""
-    from etcdpilot.workflows.members import space
+    from etcdpilot.workflows.members import free_space
 
     match change.action:
         case Action.CERTIFICATES:
-            return Change("apply", certificates.renew, goal=Goal.KEEP_HEALTHY)
+            return Change("apply", certificate_commands.renew, goal=Goal.KEEP_HEALTHY)
         case Action.DEFRAGMENT:
             return Change("apply", defragment_if_possible, goal=Goal.KEEP_HEALTHY)
         case Action.NOSPACE:
 
             async def plan(context: ClusterContext) -> Plan:
-                room = await space.make_room(context, up_to=change.revision, prove=False)
+                room = await free_space.make_room(context, up_to=change.revision, prove=False)
                 if context.wanted.is_from_resource and room.refusals and room.start.learners:
                     return await without_learners(context)
                 return room
 
             return Change(
-                "apply", plan=plan, goal=Goal.KEEP_HEALTHY, shortfall=space.still_nearly_full
+                "apply", plan=plan, goal=Goal.KEEP_HEALTHY, shortfall=free_space.still_nearly_full
             )
         case Action.LEARNERS:
             return remove_learner(change)
@@ -328,9 +328,9 @@ def abandoned(name: str) -> Refused:
 
 async def defragment_if_possible(context: ClusterContext) -> Plan:
     """Without refusals if nothing is to be done anyway."""
-    from etcdpilot.workflows.members import space
+    from etcdpilot.workflows.members import free_space
 
-    found = await space.defragment(context, Worth())
+    found = await free_space.defragment(context, Worth())
     if found.steps and found.start.unusable.keys() & dict(recorded_stops(context.state)):
         raise Postponed("A member is stopped for maintenance.")
     return found if found.steps else replace(found, refusals=())

@@ -25,8 +25,8 @@ from etcdpilot.model.units import time_text
 from etcdpilot.state.directory import StateFolder, state_root
 from etcdpilot.state.notify_memory import SentAlarm, amend_memory, read_memory, remember_notify
 from etcdpilot.state.records import REHEARSAL, TIMER_RUNS
-from etcdpilot.state.upkeep import TASKS, end_problems, other_run
-from etcdpilot.workflows.upkeep.heartbeat import send_heartbeat
+from etcdpilot.state.upkeep_notes import TASKS, end_problems, other_run
+from etcdpilot.workflows.upkeep.dead_mans_switch import send_heartbeat
 from etcdpilot.workflows.upkeep.sender import Sender, send
 
 if TYPE_CHECKING:

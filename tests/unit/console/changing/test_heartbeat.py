@@ -5,8 +5,8 @@ from queue import Queue
 
 import pytest
 
-from etcdpilot.console.changing.progress import ProgressDisplay
-from etcdpilot.console.repair import heartbeat
+from etcdpilot.console.changing.progress_bars import ProgressDisplay
+from etcdpilot.console.repair import activity_line
 from etcdpilot.model.reports.progress import DownloadProgress
 
 
@@ -14,19 +14,19 @@ from etcdpilot.model.reports.progress import DownloadProgress
 def test_a_slow_start_counts_as_silence_and_the_line_names_the_work(monkeypatch, transfer):
     lines, display = Queue(), ProgressDisplay()
     display(transfer and DownloadProgress(transfer, 1, 2))
-    monkeypatch.setattr(heartbeat, "DISPLAY", display)
-    monkeypatch.setattr(heartbeat.Terminal, "is_asking", False)
-    monkeypatch.setattr(heartbeat, "SILENT_SECONDS", 1000)
-    monkeypatch.setattr(heartbeat.click, "echo", lambda line, err: lines.put(line))
-    with heartbeat.Heartbeat().beating(time.monotonic() - 1000, err=False):
-        assert (transfer or heartbeat.CHECKING) in lines.get(timeout=60)
+    monkeypatch.setattr(activity_line, "DISPLAY", display)
+    monkeypatch.setattr(activity_line.Terminal, "is_asking", False)
+    monkeypatch.setattr(activity_line, "SILENT_SECONDS", 1000)
+    monkeypatch.setattr(activity_line.click, "echo", lambda line, err: lines.put(line))
+    with activity_line.Heartbeat().beating(time.monotonic() - 1000, err=False):
+        assert (transfer or activity_line.CHECKING) in lines.get(timeout=60)
     assert lines.empty()
 
 
 def test_a_step_is_named_with_the_bytes_and_the_time_left_of_its_transfer(monkeypatch):
-    now, display, beat = 100.0, ProgressDisplay(), heartbeat.Heartbeat()
+    now, display, beat = 100.0, ProgressDisplay(), activity_line.Heartbeat()
     monkeypatch.setattr("time.monotonic", lambda: now)
-    monkeypatch.setattr(heartbeat, "DISPLAY", display)
+    monkeypatch.setattr(activity_line, "DISPLAY", display)
     beat.note_work("[1/7] unpack")
     display(DownloadProgress("unpacking", 50 << 20, 100 << 20))  # its first half was not shown
     now += 2

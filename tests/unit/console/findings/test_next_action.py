@@ -2,7 +2,7 @@
 
 from unittest.mock import Mock
 
-from etcdpilot.console.findings.status import next_step_text, notes_text
+from etcdpilot.console.findings.status_output import next_step_text, notes_text
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.edits import EditTarget, FileEdit, ServiceEdit
 from etcdpilot.model.errors import ClusterFailed

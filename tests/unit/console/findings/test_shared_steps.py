@@ -1,6 +1,6 @@
 """Members with one fault get their steps once."""
 
-from etcdpilot.console.findings.diagnosis import once_for_all
+from etcdpilot.console.findings.diagnosis_output import once_for_all
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.edits import EditTarget, FileEdit
 from etcdpilot.model.facts import Fix

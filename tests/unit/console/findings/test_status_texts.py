@@ -10,9 +10,14 @@ from click import unstyle
 
 from etcdpilot.applying.health import prove
 from etcdpilot.applying.services import copied_text
-from etcdpilot.console.changing.plans import ProgressPrinter
-from etcdpilot.console.changing.progress import ProgressDisplay
-from etcdpilot.console.findings.status import findings_text, members_table, status_text, summary
+from etcdpilot.console.changing.plan_output import ProgressPrinter
+from etcdpilot.console.changing.progress_bars import ProgressDisplay
+from etcdpilot.console.findings.status_output import (
+    findings_text,
+    members_table,
+    status_text,
+    summary,
+)
 from etcdpilot.console.text import wrapped
 from etcdpilot.diagnosing.summary.status_view import with_lag
 from etcdpilot.etcd.errors import Failure

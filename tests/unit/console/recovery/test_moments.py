@@ -16,11 +16,11 @@ import pytest
 
 import etcdpilot
 from etcdpilot.console.documents import dump
-from etcdpilot.diagnosing.database import backups as backup_stream
+from etcdpilot.diagnosing.database import backup_rules
 from etcdpilot.features.operator.requests import read_request
 from etcdpilot.model.moments import moment_of
 from etcdpilot.model.reports.backups import Backups
-from etcdpilot.model.reports.stream import Recording, StreamGap
+from etcdpilot.model.reports.recording_notes import Recording, StreamGap
 from etcdpilot.model.units import time_text
 
 NOW = datetime(2026, 1, 31, 23, 30, tzinfo=UTC)
@@ -151,5 +151,5 @@ def test_doctor_reports_a_silent_recorder_and_new_gaps(
 ) -> None:
     backups = Backups(None, None, None, recording=noted)
     evidence = SimpleNamespace(now=NOW, backups=backups)
-    found = [each for rule in backup_stream.RECORDING_RULES for each in rule(evidence)]
+    found = [each for rule in backup_rules.RECORDING_RULES for each in rule(evidence)]
     assert [f"{each.severity.value} {each.rule}" for each in found] == expected

@@ -4,7 +4,7 @@ from datetime import UTC, datetime
 
 import pytest
 
-from etcdpilot.console.recovery.undo_events import is_of_directories, summary_of
+from etcdpilot.console.recovery.undo_event_output import is_of_directories, summary_of
 from etcdpilot.model.reports.undo_events import events_of
 from etcdpilot.model.state.restore_record import GivenUpCopy
 from tests.unit.kept_copies import kept_copy

@@ -5,7 +5,7 @@ import json
 from hypothesis import given
 from hypothesis import strategies as st
 
-from etcdpilot.console.results.values import indented_json, plain_lines
+from etcdpilot.console.results.key_value_output import indented_json, plain_lines
 
 VALUES = st.recursive(
     st.none() | st.booleans() | st.integers() | st.text(),

@@ -6,7 +6,7 @@ import pytest
 from click.testing import CliRunner
 
 from etcdpilot.cli.main import main
-from etcdpilot.console.results.backups import OPTIONAL
+from etcdpilot.console.results.backup_output import OPTIONAL
 from etcdpilot.console.text import columns
 
 PATH = "etcd-1:/var/lib/etcd/" + "deep/" * 6 + "data.aside-20260314T023012.417Z"

@@ -6,8 +6,8 @@ import pytest
 
 from etcdpilot.diagnosing.rules import diagnose
 from etcdpilot.model.knowledge import Known
-from etcdpilot.model.reports.contents import Contents, LeaseCount, Undecodable
-from etcdpilot.observing.probes.metrics import read_metrics
+from etcdpilot.model.reports.scanned_keys import Contents, LeaseCount, Undecodable
+from etcdpilot.observing.probes.http_pages import read_metrics
 from tests.unit.doctor_evidence import cluster_evidence, member
 
 

@@ -9,14 +9,19 @@ from datetime import UTC, datetime
 import pytest
 
 from etcdpilot.diagnosing.rules import diagnose
-from etcdpilot.diagnosing.summary.gaps import gaps
+from etcdpilot.diagnosing.summary.evidence_gaps import gaps
 from etcdpilot.etcd.endpoints import Endpoint
 from etcdpilot.etcd.http_session import HttpResponse, HttpSession
 from etcdpilot.model.etcd.versions import Version
 from etcdpilot.model.findings import Severity
 from etcdpilot.model.knowledge import Known, Unknown
-from etcdpilot.model.reports.client_paths import Addresses, ClientAdmission, Obstacle, PeerPorts
-from etcdpilot.observing.members.client_paths import gateway_at
+from etcdpilot.model.reports.client_path_results import (
+    Addresses,
+    ClientAdmission,
+    Obstacle,
+    PeerPorts,
+)
+from etcdpilot.observing.members.client_path_probes import gateway_at
 from tests.unit.doctor_evidence import cluster_evidence, entry, member
 
 LISTED, OTHER, EVERY = "https://10.0.0.12:2380", "https://10.0.0.99:2380", "https://0.0.0.0:2380"

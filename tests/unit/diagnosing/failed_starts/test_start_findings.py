@@ -13,9 +13,9 @@ import pytest
 from google_crc32c import extend
 
 from etcdpilot.diagnosing.cluster_state import standing
-from etcdpilot.diagnosing.failed_starts.starts import CODE_OF
+from etcdpilot.diagnosing.failed_starts.start_findings import CODE_OF
 from etcdpilot.diagnosing.rules import diagnose
-from etcdpilot.diagnosing.summary.gaps import gaps
+from etcdpilot.diagnosing.summary.evidence_gaps import gaps
 from etcdpilot.hosts.foreign.this_machine import LocalMachine
 from etcdpilot.hosts.scripts.failed_start_scripts import listeners
 from etcdpilot.libs.varint import varint

@@ -15,7 +15,7 @@ from etcdpilot.model.errors import ClusterFailed, HostFailed
 from etcdpilot.model.next_step import Repair
 from etcdpilot.model.repair_picture import Cure, Move, Seat
 from etcdpilot.model.reports.histories import histories_of
-from etcdpilot.model.reports.past_data import DataStart, PastData
+from etcdpilot.model.reports.past_data_signs import DataStart, PastData
 from etcdpilot.model.spec.backups import BackupComparison
 from etcdpilot.workflows.repair.loop import RepairLoop
 from tests.unit.data_copies import copies_of, data_copy

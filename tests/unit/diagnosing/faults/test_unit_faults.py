@@ -9,7 +9,7 @@ from etcdpilot.hosts.scripts.script_output import answers
 from etcdpilot.libs.systemd_failures import failure_in
 from etcdpilot.model.knowledge import Known
 from etcdpilot.model.reports.starts import BadFile, FileState, ListedFile
-from etcdpilot.observing.starts.units import journal_report, unit_report
+from etcdpilot.observing.starts.unit_properties import journal_report, unit_report
 from tests.unit.start_evidence import BEGINS, LINES, SERVES, STOPS, fatal, one_down, seen
 
 RESULTS = "protocol timeout exit-code signal core-dump watchdog exec-condition oom-kill start-limit-hit resources"

@@ -9,14 +9,14 @@ from copy import replace
 import pytest
 
 from etcdpilot.diagnosing.rules import diagnose
-from etcdpilot.diagnosing.summary.gaps import event_gaps
+from etcdpilot.diagnosing.summary.evidence_gaps import event_gaps
 from etcdpilot.diagnosing.wording.option_edits import target_of
 from etcdpilot.hosts.foreign.this_machine import LocalMachine
 from etcdpilot.hosts.scripts.script_output import answers
 from etcdpilot.model.findings import Severity
 from etcdpilot.model.spec.containers import Engine, EngineCheck
 from etcdpilot.model.state.installed import InstalledMember, LogSource
-from etcdpilot.observing.starts.memory_kills import SCRIPT, parse_kills
+from etcdpilot.observing.starts.engine_memory_kills import SCRIPT, parse_kills
 from tests.unit.doctor_evidence import cluster_evidence
 from tests.unit.start_evidence import one_down, seen
 

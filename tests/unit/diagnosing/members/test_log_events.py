@@ -6,13 +6,13 @@ from datetime import UTC, datetime, timedelta
 import pytest
 
 from etcdpilot.catalog.log_summary import LogSummary
-from etcdpilot.console.findings.diagnosis import diagnosis_text
 from etcdpilot.console.findings.diagnosis_json import diagnosis_document
-from etcdpilot.diagnosing.members.log_events import course_of
+from etcdpilot.console.findings.diagnosis_output import diagnosis_text
+from etcdpilot.diagnosing.members.log_findings import course_of
 from etcdpilot.diagnosing.rules import diagnose, diagnosis_of
 from etcdpilot.drivers.log_readers import HostLog
 from etcdpilot.hosts.foreign.this_machine import LocalMachine
-from etcdpilot.hosts.scripts.inventory import OWN_KILL
+from etcdpilot.hosts.scripts.etcd_search import OWN_KILL
 from etcdpilot.hosts.scripts.uninstall import END_OF_LOG, FREE
 from etcdpilot.model.findings import Finding, Severity
 from etcdpilot.model.reports.evidence import Consumer, Elections, Histogram

@@ -9,10 +9,10 @@ import pytest
 from etcdpilot.diagnosing.rules import diagnose
 from etcdpilot.diagnosing.thresholds import MANY_PENDING
 from etcdpilot.model.addresses import MemberUrl
-from etcdpilot.model.etcd.metrics import METRICS
+from etcdpilot.model.etcd.metric_table import METRICS
 from etcdpilot.model.knowledge import Unknown
-from etcdpilot.observing.members.client_paths import is_proxied
-from etcdpilot.observing.probes.metrics import read_metrics
+from etcdpilot.observing.members.client_path_probes import is_proxied
+from etcdpilot.observing.probes.http_pages import read_metrics
 from etcdpilot.workflows.doctor.last_hour import parse_elections
 from tests.unit.doctor_evidence import NOW, cluster_evidence, member
 

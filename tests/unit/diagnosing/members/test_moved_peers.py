@@ -2,7 +2,7 @@
 
 import pytest
 
-from etcdpilot.diagnosing.members.peers import peers_apart
+from etcdpilot.diagnosing.members.peer_rules import peers_apart
 from tests.unit.doctor_evidence import cluster_evidence, cut_off, member
 
 

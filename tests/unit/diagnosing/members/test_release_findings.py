@@ -13,12 +13,12 @@ from click.testing import CliRunner
 from etcdpilot.cli.main import main
 from etcdpilot.console.documents import finding_document
 from etcdpilot.diagnosing.rules import diagnose
-from etcdpilot.diagnosing.summary.gaps import gaps
+from etcdpilot.diagnosing.summary.evidence_gaps import gaps
 from etcdpilot.model.etcd.releases import CHECKED_ON, NEWEST_KNOWN, RECOMMENDED, flaws_of
 from etcdpilot.model.etcd.v2_api import COST_OF_DEFAULT
 from etcdpilot.model.etcd.versions import Version
 from etcdpilot.model.knowledge import Unknown
-from etcdpilot.planning.checks.versions import releases_on_the_way, upgrade_refusals
+from etcdpilot.planning.checks.version_checks import releases_on_the_way, upgrade_refusals
 from tests.unit.clusters import cluster
 from tests.unit.doctor_evidence import MIB, cluster_evidence, member, status
 

@@ -11,7 +11,7 @@ from etcdpilot.model.knowledge import Known
 from etcdpilot.model.reports.evidence import ClusterEvidence
 from etcdpilot.model.spec.embedded_etcd import K0s, K3s, Rke2
 from etcdpilot.model.spec.managers import PLAIN
-from etcdpilot.observing.members.evidence import matched_with_entries, with_late_answers
+from etcdpilot.observing.members.member_evidence import matched_with_entries, with_late_answers
 from tests.unit.doctor_evidence import (
     CLUSTER_ID,
     NO_LEADER,

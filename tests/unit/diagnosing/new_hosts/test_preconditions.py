@@ -7,13 +7,13 @@ from copy import replace
 import pytest
 
 from etcdpilot.diagnosing.client_side.client_access import blocked_peer_ports
-from etcdpilot.diagnosing.new_hosts.preconditions import findings
+from etcdpilot.diagnosing.new_hosts.precondition_findings import findings
 from etcdpilot.hosts.scripts.script_output import complete_answers
 from etcdpilot.hosts.setup.measurements import CONDITIONS
 from etcdpilot.model.advice import Remedy
 from etcdpilot.model.etcd.peer_urls import urls_in
-from etcdpilot.model.reports.connections import PortAccess, PortReach
 from etcdpilot.model.reports.host_checks import HERE, Firewall, FirewallKind, HostConditions, Link
+from etcdpilot.model.reports.reachability import PortAccess, PortReach
 from etcdpilot.observing.probes.open_ports import probed
 from tests.unit.clusters import cluster
 from tests.unit.doctor_evidence import cluster_evidence

@@ -6,10 +6,10 @@ from datetime import timedelta
 
 import pytest
 
-from etcdpilot.console.findings.diagnosis import diagnosis_text
 from etcdpilot.console.findings.diagnosis_json import diagnosis_document
+from etcdpilot.console.findings.diagnosis_output import diagnosis_text
 from etcdpilot.diagnosing.rules import diagnose, diagnosis_of
-from etcdpilot.diagnosing.summary.questions import health_answers
+from etcdpilot.diagnosing.summary.five_questions import health_answers
 from etcdpilot.libs.wal.summary import LogOrigin
 from etcdpilot.model.errors import HostFailed
 from etcdpilot.model.etcd.answers import MemberEntry
@@ -18,12 +18,12 @@ from etcdpilot.model.findings import HealthQuestion
 from etcdpilot.model.next_step import is_repairable
 from etcdpilot.model.reports.backups import Backups, HashCheck, HashResult
 from etcdpilot.model.reports.health_answers import Overall, Reply
-from etcdpilot.model.reports.past_data import DataStart, Descent, PastData
+from etcdpilot.model.reports.past_data_signs import DataStart, Descent, PastData
 from etcdpilot.model.spec.backups import BackupComparison, BackupMark, LastBackup, LastWrite
 from etcdpilot.model.state.locks import RunningChange
 from etcdpilot.observing.members.own_backups import MemberReach, judged_by
 from etcdpilot.state.directory import StateFolder
-from etcdpilot.workflows.doctor.past_data import with_lost_mounts
+from etcdpilot.workflows.doctor.past_data_probes import with_lost_mounts
 from etcdpilot.workflows.repair.advice import during_change, with_foreign_step
 from tests.unit.data_copies import changed
 from tests.unit.diagnosing import sound_members

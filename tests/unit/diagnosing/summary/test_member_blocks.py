@@ -2,10 +2,10 @@
 
 from copy import replace
 
-from etcdpilot.console.findings.diagnosis import diagnosis_text
 from etcdpilot.console.findings.diagnosis_json import diagnosis_document
+from etcdpilot.console.findings.diagnosis_output import diagnosis_text
 from etcdpilot.diagnosing.rules import diagnosis_of
-from etcdpilot.diagnosing.summary.member_blocks import member_blocks, options_behind
+from etcdpilot.diagnosing.summary.evidence_blocks import member_blocks, options_behind
 from etcdpilot.model.reports.logs import RecentLog
 from etcdpilot.model.reports.member_blocks import (
     LogExcerpt,

@@ -5,7 +5,7 @@ from copy import replace
 import pytest
 
 from etcdpilot.diagnosing.rules import diagnose
-from etcdpilot.diagnosing.summary.questions import health_answers
+from etcdpilot.diagnosing.summary.five_questions import health_answers
 from etcdpilot.model.findings import Finding, HealthQuestion
 from etcdpilot.model.reports.health_answers import Overall, Reply
 from etcdpilot.model.reports.member_blocks import ManagerReport, MemberBlock, QuotedLine

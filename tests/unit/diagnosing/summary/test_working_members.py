@@ -6,23 +6,23 @@ from datetime import timedelta
 import pytest
 import yaml
 
+from etcdpilot.diagnosing.advice_checks import with_judged_steps
 from etcdpilot.diagnosing.faults.start_faults import member_for
-from etcdpilot.diagnosing.printed_steps import with_judged_steps
 from etcdpilot.diagnosing.rules import diagnose
 from etcdpilot.diagnosing.summary.reach_answers import clients_answer, restart_answer
 from etcdpilot.model.addresses import MemberUrl
 from etcdpilot.model.advice import Act, Remedy, instruct
 from etcdpilot.model.edits import EditTarget, FileEdit
 from etcdpilot.model.findings import Finding
-from etcdpilot.model.reports.client_paths import ClientAdmission
-from etcdpilot.model.reports.connections import PortAccess, PortReach
+from etcdpilot.model.reports.client_path_results import ClientAdmission
 from etcdpilot.model.reports.evidence import NOT_ASKED, EditedStart
 from etcdpilot.model.reports.pods import Unreadiness
+from etcdpilot.model.reports.reachability import PortAccess, PortReach
 from etcdpilot.model.spec.containers import ContainerPath, Engine, Storage
 from etcdpilot.model.spec.managers import MANIFEST
 from etcdpilot.model.state.installed import HostInspection, NextStart
-from etcdpilot.observing.installed.containers import parse_check
-from etcdpilot.rendering.manifests import host_mounts
+from etcdpilot.observing.installed.container_members import parse_check
+from etcdpilot.rendering.static_pod_options import host_mounts
 from etcdpilot.workflows.change.failed_starts import locate_member
 from tests.unit.diagnosing.installed_files import install, layouts
 from tests.unit.diagnosing.sound_members import DATA, member, sound

@@ -8,7 +8,7 @@ import hashlib
 from hypothesis import given
 from hypothesis import strategies as st
 
-from etcdpilot.etcd.api.snapshots import TrailingDigest
+from etcdpilot.etcd.api.snapshot_stream import TrailingDigest
 
 
 @given(st.binary(max_size=5000), st.lists(st.integers(1, 900), max_size=20))

@@ -7,7 +7,7 @@ from unittest.mock import AsyncMock, Mock
 import pytest
 
 from etcdpilot import Compacted, Denied, Unavailable
-from etcdpilot.etcd.recipes import claims, copies, registration
+from etcdpilot.etcd.recipes import claims, mirrors, registration
 from etcdpilot.etcd.sync_client import SyncMirror
 from etcdpilot.libs.key_value import KeyValue
 from etcdpilot.model.etcd.answers import EventType, WatchEvent
@@ -49,8 +49,8 @@ async def test_a_registration_rewrites_its_key_when_its_permission_is_back():
 
 
 async def test_following_a_leader_raises_when_the_permission_is_withdrawn(monkeypatch):
-    monkeypatch.setattr(copies.PrefixCopy, "load", AsyncMock(side_effect=[None, DENIED]))
-    leaders = copies.follow_leader(client_with_watch(Mock(side_effect=DENIED)), "a")
+    monkeypatch.setattr(mirrors.PrefixCopy, "load", AsyncMock(side_effect=[None, DENIED]))
+    leaders = mirrors.follow_leader(client_with_watch(Mock(side_effect=DENIED)), "a")
     assert await anext(leaders) is None
     with pytest.raises(Denied):
         await anext(leaders)
@@ -61,8 +61,8 @@ async def test_a_large_mirror_lets_other_tasks_run_between_transactions(monkeypa
         for _ in range(2):
             yield (WatchEvent(EventType.PUT, KEY),) * 2
 
-    monkeypatch.setattr(copies, "SLOW_TO_COPY", 0)
-    changes = copies.PrefixCopy(client_with_watch(revisions), "a/").changes()
+    monkeypatch.setattr(mirrors, "SLOW_TO_COPY", 0)
+    changes = mirrors.PrefixCopy(client_with_watch(revisions), "a/").changes()
     await anext(changes)
     renew = Mock()
     asyncio.get_running_loop().call_soon(renew)
@@ -89,24 +89,24 @@ async def test_following_a_leader_warns_once_while_it_is_out_of_date(monkeypatch
         if copy._watch is not None:
             copy.keys = {KEY.key: KEY}
 
-    monkeypatch.setattr(copies, "REPORT_SECONDS", 0)
-    monkeypatch.setattr(copies.PrefixCopy, "load", load)
+    monkeypatch.setattr(mirrors, "REPORT_SECONDS", 0)
+    monkeypatch.setattr(mirrors.PrefixCopy, "load", load)
     client = client_with_watch(Mock(side_effect=Compacted("Watch/Watch", "was compacted")))
-    leaders = copies.follow_leader(client, "a")
+    leaders = mirrors.follow_leader(client, "a")
     assert [await anext(leaders), await anext(leaders)] == [None, KEY]
     await leaders.aclose()
     assert caplog.text.count("was compacted") == 1
 
 
 async def test_a_closed_mirror_has_trouble(monkeypatch):
-    monkeypatch.setattr(copies.PrefixCopy, "load", AsyncMock())
-    async with copies.Mirror(client_with_watch(None), "a/") as mirror:
+    monkeypatch.setattr(mirrors.PrefixCopy, "load", AsyncMock())
+    async with mirrors.Mirror(client_with_watch(None), "a/") as mirror:
         assert not mirror.trouble
     assert mirror.trouble
 
 
 def test_a_loop_over_a_mirror_shows_one_revision():
-    mirror = copies.Mirror(Mock(), "")
+    mirror = mirrors.Mirror(Mock(), "")
     mirror._copy.keys = {key: KeyValue(key, b"old", 2, 2, 1, 0) for key in (b"a", b"b")}
     items, values = iter(SyncMirror(Mock(), mirror).items()), iter(mirror.values())
     assert (next(items), next(values)) == (("a", b"old"), b"old")

@@ -8,7 +8,7 @@ import pytest
 from etcdpilot.etcd.cluster_connection import ClusterConnection
 from etcdpilot.etcd.errors import EtcdError, Failure
 from etcdpilot.etcd.transport.failures import error_of
-from etcdpilot.etcd.transport.login import LEARNER, MemberLogin, TokenLogin
+from etcdpilot.etcd.transport.token_login import LEARNER, MemberLogin, TokenLogin
 
 READ = SimpleNamespace(name="Range")
 

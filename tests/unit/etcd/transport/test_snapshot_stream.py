@@ -13,7 +13,7 @@ import grpc
 import pytest
 
 from etcdpilot.etcd import etcd_pb2 as pb
-from etcdpilot.etcd.api.snapshots import PIECE_BYTES, PIECES_WAITING, SnapshotStream
+from etcdpilot.etcd.api.snapshot_stream import PIECE_BYTES, PIECES_WAITING, SnapshotStream
 
 PART = pb.SnapshotResponse(remaining_bytes=1 << 30, blob=bytes(PIECE_BYTES))
 

@@ -61,7 +61,7 @@ def test_the_client_does_not_import_heavy_packages() -> None:
 
 def test_passwords_and_keys_are_not_in_any_repr() -> None:
     code = (
-        "from etcdpilot.etcd.transport.channels import Tls; from etcdpilot.etcd.transport.login import TokenLogin\n"
+        "from etcdpilot.etcd.transport.channels import Tls; from etcdpilot.etcd.transport.token_login import TokenLogin\n"
         "print(Tls(ca=b'ca', cert=b'cert', key=b'SECRET'), TokenLogin('u', 'SECRET'))"
     )
     done = subprocess.run([sys.executable, "-c", code], capture_output=True, text=True, check=True)

@@ -9,9 +9,9 @@ from typing import Any
 import pytest
 
 from etcdpilot.console.selecting.endpoints import ClusterOptions
-from etcdpilot.features.dashboard.access import Logins
 from etcdpilot.features.dashboard.clusters import WatchedCluster
 from etcdpilot.features.dashboard.layout import MENU
+from etcdpilot.features.dashboard.logins_and_sessions import Logins
 from etcdpilot.features.dashboard.news import News
 from etcdpilot.features.dashboard.server import Dashboard
 from etcdpilot.model.errors import HostFailed

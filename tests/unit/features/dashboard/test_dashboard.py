@@ -18,9 +18,8 @@ import pytest
 from click.testing import CliRunner
 
 from etcdpilot.cli.main import main
-from etcdpilot.console.findings.status import quorum_text
+from etcdpilot.console.findings.status_output import quorum_text
 from etcdpilot.features.dashboard import command
-from etcdpilot.features.dashboard.access import LINK_SECONDS, Logins
 from etcdpilot.features.dashboard.actions import (
     TITLES,
     DashboardAction,
@@ -28,14 +27,20 @@ from etcdpilot.features.dashboard.actions import (
     continuation,
     suggested_actions,
 )
-from etcdpilot.features.dashboard.changes import status_to_record
 from etcdpilot.features.dashboard.clusters import WatchedCluster
-from etcdpilot.features.dashboard.health import verdict
 from etcdpilot.features.dashboard.history import MeasuredValues
 from etcdpilot.features.dashboard.html import tag
-from etcdpilot.features.dashboard.pages.key import KeyView, key_document, key_view, versions_view
-from etcdpilot.features.dashboard.proposals import PlanForAction, digest
+from etcdpilot.features.dashboard.logins_and_sessions import LINK_SECONDS, Logins
+from etcdpilot.features.dashboard.noticed_changes import status_to_record
+from etcdpilot.features.dashboard.page_plans import PlanForAction, digest
+from etcdpilot.features.dashboard.pages.key_page import (
+    KeyView,
+    key_document,
+    key_view,
+    versions_view,
+)
 from etcdpilot.features.dashboard.server import FILES, PAGES
+from etcdpilot.features.dashboard.verdict_wording import verdict
 from etcdpilot.libs.key_value import KeyValue
 from etcdpilot.libs.private_ports import user_of
 from etcdpilot.model.advice import Command, Remedy

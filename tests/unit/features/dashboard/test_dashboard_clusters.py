@@ -13,8 +13,8 @@ import pytest
 from etcdpilot.console.selecting.endpoints import ClusterOptions
 from etcdpilot.features.dashboard.clusters import WatchedCluster
 from etcdpilot.features.dashboard.command import watched
-from etcdpilot.features.dashboard.health import verdict
 from etcdpilot.features.dashboard.news import News
+from etcdpilot.features.dashboard.verdict_wording import verdict
 from etcdpilot.model.selection import Selection
 from tests.unit.features.dashboard.sample_dashboard import status
 

@@ -19,12 +19,6 @@ from hypothesis import example, given
 from hypothesis import strategies as st
 
 from etcdpilot.features.dashboard import history as module
-from etcdpilot.features.dashboard.changes import (
-    Happening,
-    RecordedStatus,
-    happened,
-    status_to_record,
-)
 from etcdpilot.features.dashboard.charts import (
     dots_of,
     path_of,
@@ -40,7 +34,13 @@ from etcdpilot.features.dashboard.history import (
     StoredHistory,
 )
 from etcdpilot.features.dashboard.history_recorder import HistoryWriter
-from etcdpilot.features.dashboard.pages.backup import grouped
+from etcdpilot.features.dashboard.noticed_changes import (
+    Happening,
+    RecordedStatus,
+    happened,
+    status_to_record,
+)
+from etcdpilot.features.dashboard.pages.backup_page import grouped
 from etcdpilot.model.reports.evidence import Histogram
 from etcdpilot.model.state.membership import Quorum
 from etcdpilot.workflows.live.rates import p99

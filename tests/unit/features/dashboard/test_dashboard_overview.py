@@ -8,10 +8,10 @@ from html import unescape
 
 import pytest
 
-from etcdpilot.diagnosing.summary.questions import backups_answer
-from etcdpilot.features.dashboard import causes
-from etcdpilot.features.dashboard.health import quota_days
-from etcdpilot.features.dashboard.pages import overview
+from etcdpilot.diagnosing.summary.five_questions import backups_answer
+from etcdpilot.features.dashboard import fault_causes
+from etcdpilot.features.dashboard.pages import overview_page
+from etcdpilot.features.dashboard.verdict_wording import quota_days
 from etcdpilot.model.errors import HostFailed
 from etcdpilot.model.findings import Finding, HealthQuestion
 from etcdpilot.model.losses import DataTrouble, LossCause
@@ -70,7 +70,7 @@ async def test_the_banner_names_a_lost_quorum_once_and_then_its_cause(
     browser, cluster, monkeypatch, missing, faults, cause
 ):
     lost = [LossCause(NAMES[number], DataTrouble.MISSING) for number in missing]
-    monkeypatch.setattr(causes, "data_faults", lambda _: lost)
+    monkeypatch.setattr(fault_causes, "data_faults", lambda _: lost)
     cluster.status = status(NAMES[1:], None)
     diagnose(cluster, NO_QUORUM, *faults)
     page = (await browser.get("/")).text
@@ -82,16 +82,18 @@ async def test_the_banner_names_a_lost_quorum_once_and_then_its_cause(
 def test_a_member_that_only_needs_a_start_does_not_hide_another_ones_lost_data(
     cluster, monkeypatch
 ):
-    monkeypatch.setattr(causes, "data_faults", lambda _: [LossCause("etcd-2", DataTrouble.MISSING)])
+    monkeypatch.setattr(
+        fault_causes, "data_faults", lambda _: [LossCause("etcd-2", DataTrouble.MISSING)]
+    )
     diagnose(cluster, down("etcd-1"), NO_QUORUM)
-    shown = causes.causes_view(cluster.diagnosis)
+    shown = fault_causes.causes_view(cluster.diagnosis)
     assert "The data of etcd-2 is missing. etcd-1: etcd does not run" in shown
 
 
 @pytest.fixture
 def answered(cluster, monkeypatch):
     health = HealthAnswers(dict(zip(HealthQuestion, ANSWERS, strict=True)), has_errors=False)
-    monkeypatch.setattr(overview, "health_answers", lambda *_: health)
+    monkeypatch.setattr(overview_page, "health_answers", lambda *_: health)
     diagnose(cluster)
     return cluster
 
@@ -158,5 +160,5 @@ def test_the_answer_about_backups_gives_the_age_of_now_and_not_of_the_last_check
     newest = LastBackup("prod/b", "file:///backups/prod/b", 3, taken, taken, "1")
     backups = Backups(newest, timedelta(minutes=6), None, newest_hash=HashCheck(HashResult.MATCHES))
     evidence = cluster_evidence(**desired(backups=backups))
-    answer = backups_answer(overview.with_present_age(evidence), ())
+    answer = backups_answer(overview_page.with_present_age(evidence), ())
     assert "is 8 minutes old" in answer.reason

@@ -13,11 +13,11 @@ import pytest
 
 from etcdpilot.diagnosing.summary.status_view import with_lag
 from etcdpilot.features.dashboard.clusters import WatchedCluster
-from etcdpilot.features.dashboard.findings import finding_cards
-from etcdpilot.features.dashboard.health import verdict
+from etcdpilot.features.dashboard.finding_rows import finding_cards
 from etcdpilot.features.dashboard.history import MeasuredValues
 from etcdpilot.features.dashboard.key_tree import Level
-from etcdpilot.features.dashboard.pages.member import log_line
+from etcdpilot.features.dashboard.pages.member_page import log_line
+from etcdpilot.features.dashboard.verdict_wording import verdict
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.codes.codes import EXPLANATIONS
 from etcdpilot.model.errors import Problem, SpecError

@@ -14,13 +14,13 @@ from unittest.mock import Mock
 import pytest
 
 from etcdpilot.console.selecting.endpoints import ClusterOptions
-from etcdpilot.features.dashboard import proposals
+from etcdpilot.features.dashboard import page_plans
 from etcdpilot.features.dashboard.actions import DashboardAction
 from etcdpilot.features.dashboard.clusters import WatchedCluster
 from etcdpilot.features.dashboard.happenings import run_happening
 from etcdpilot.features.dashboard.news import News
-from etcdpilot.features.dashboard.pages.plans import approval, run_page
-from etcdpilot.features.dashboard.proposals import Approving, PlanForAction, Planner, digest
+from etcdpilot.features.dashboard.page_plans import Approving, PlanForAction, Planner, digest
+from etcdpilot.features.dashboard.pages.plans_page import approval, run_page
 from etcdpilot.model.errors import HostFailed, Refused
 from etcdpilot.model.plans.events import Done, Started
 from etcdpilot.model.plans.plans import Plan
@@ -32,7 +32,7 @@ from etcdpilot.model.state.rotation import Rotation, RotationPhase
 from etcdpilot.model.steps.steps import RestartMember
 from etcdpilot.planning.checks.proof import planned_steps
 from etcdpilot.state.directory import StateFolder
-from etcdpilot.state.rotation import note_rotation
+from etcdpilot.state.rotation_authorities import note_rotation
 from etcdpilot.state.runs import RunRecord, runs
 from etcdpilot.workflows.context.cluster_context import ClusterContext
 from tests.support.doubles.scenario import Scenario
@@ -111,7 +111,7 @@ async def test_a_second_approval_leads_to_the_run_of_the_first_one(
         dialog.show_event(Started(1, STEP))
         await may_end.wait()
 
-    monkeypatch.setattr(proposals, "execute", carry_out)
+    monkeypatch.setattr(page_plans, "execute", carry_out)
     monkeypatch.setattr(cluster, "choose", Mock)
     record_run(cluster, "pki renew", NOW - timedelta(days=1)).end(None)
     browser = Browser(cluster, tmp_path, changes=True)

@@ -6,7 +6,7 @@ import asyncio
 from itertools import count
 
 from etcdpilot.features.dashboard.news import News
-from etcdpilot.features.dashboard.questions import Questions
+from etcdpilot.features.dashboard.page_queries import Questions
 
 
 async def answer(questions, *question, **options):

@@ -12,10 +12,10 @@ from unittest.mock import Mock
 import pytest
 
 from etcdpilot.console.recovery.copy_table import CopyRow, CopyTable
-from etcdpilot.features.dashboard import repairs
-from etcdpilot.features.dashboard.changes import Happening, of_certificates
+from etcdpilot.features.dashboard import page_repairs
 from etcdpilot.features.dashboard.happenings import DEEDS, happenings
 from etcdpilot.features.dashboard.history_recorder import HistoryWriter
+from etcdpilot.features.dashboard.noticed_changes import Happening, of_certificates
 from etcdpilot.features.dashboard.repair_log import Restored, StepResult
 from etcdpilot.model.advice import Remedy
 from etcdpilot.model.consent import Consent
@@ -38,7 +38,7 @@ from etcdpilot.model.selection import Selection
 from etcdpilot.model.state.generations import SettingChange
 from etcdpilot.model.state.restore_record import GivenUpCopy
 from etcdpilot.pki.authority import CLOCK_TOLERANCE
-from etcdpilot.workflows.commands.table import TABLE
+from etcdpilot.workflows.commands.command_table import TABLE
 from tests.support.accessibility import shortcomings
 from tests.unit.features.dashboard.sample_dashboard import WELL, Browser, browser, cluster
 
@@ -51,8 +51,8 @@ QUESTION = Question(CAUSE, Topic.LOST_HOST, "Is it gone?", ANSWERS)
 
 
 async def test_a_loss_needs_the_open_question_an_offered_answer_and_the_name(browser, cluster):
-    cluster.repair = repairs.PageRepair(cluster)
-    prompt = cluster.repair.prompt = repairs.RepairPrompt(QUESTION)
+    cluster.repair = page_repairs.PageRepair(cluster)
+    prompt = cluster.repair.prompt = page_repairs.RepairPrompt(QUESTION)
     assert shortcomings((await browser.get(PAGE)).text) == []
     right = f"prompt={prompt.id}&answer=1&name=prod&host=h"
     for mistake in ("prompt=old", "answer=0", "answer=yes", "name=dev", "host=", "host=-x"):
@@ -68,9 +68,9 @@ async def test_the_cause_and_a_table_of_the_copies_stand_above_the_question(brow
     cause = LossCause("etcd-2", DataTrouble.MISSING, "/var/lib/<etcd>")
     backup = ListedCopy("prod/old", CopyOrigin.BACKUP, 1, now - timedelta(hours=5), keys=0)
     question = replace(QUESTION, loss=LossReport(now, (cause,), (backup,), used=backup.name))
-    cluster.repair = repairs.PageRepair(cluster)
+    cluster.repair = page_repairs.PageRepair(cluster)
     cluster.repair.introduce(question)
-    cluster.repair.prompt = repairs.RepairPrompt(question)
+    cluster.repair.prompt = page_repairs.RepairPrompt(question)
     page = (await browser.get(PAGE)).text
     parts = (
         "data of etcd-2 is missing",
@@ -107,12 +107,12 @@ def assert_in_order(page, *parts):
 
 
 async def test_a_plan_has_one_table_with_a_cell_for_each_fact_of_each_copy(browser, cluster):
-    repair = cluster.repair = repairs.PageRepair(cluster)
+    repair = cluster.repair = page_repairs.PageRepair(cluster)
     listed = LossReport(datetime.now(UTC), copies=(ListedCopy("earlier", CopyOrigin.BACKUP),))
     repair.publish(listed, COMPARED)
     repair.tell("looking for backups", "… ")
     repair.show_loss(replace(listed, follows_table=True))
-    repair.prompt = repairs.RepairPrompt(Plan("prod", WELL, ()))
+    repair.prompt = page_repairs.RepairPrompt(Plan("prod", WELL, ()))
     page = (await browser.get(PAGE)).text
     assert rows_in(page) == [
         ["etcd-0", "runs", "sound", "", "1,063", "566", "usedKeys: 2,017 certain, 3 doubtful"],
@@ -125,9 +125,9 @@ async def test_a_plan_has_one_table_with_a_cell_for_each_fact_of_each_copy(brows
 
 
 async def test_a_later_plan_does_not_show_the_cause_and_loss_of_an_earlier_one(browser, cluster):
-    repair = cluster.repair = repairs.PageRepair(cluster)
+    repair = cluster.repair = page_repairs.PageRepair(cluster)
     repair.publish(CAUSE, COMPARED, StepResult("start etcd-0", has_succeeded=True))
-    repair.prompt = repairs.RepairPrompt(Plan("prod", WELL, ()))
+    repair.prompt = page_repairs.RepairPrompt(Plan("prod", WELL, ()))
     page = (await browser.get(PAGE)).text
     assert "<table" not in page and CAUSE.what not in page
     assert_in_order(page, "Approve and carry out", "start etcd-0")
@@ -144,7 +144,7 @@ async def test_the_result_comes_first_and_the_way_back_is_a_command(
     browser, cluster, error, result
 ):
     cluster.selection = Selection("my file.yaml")
-    repair = cluster.repair = repairs.PageRepair(cluster)
+    repair = cluster.repair = page_repairs.PageRepair(cluster)
     repair.publish(CAUSE, COMPARED, StepResult("start etcd-0", has_succeeded=True))
     repair.publish(Restored(None, (Remedy("Restart the clients."),)))
     repair.tell("Continuing without a backup.")
@@ -172,7 +172,7 @@ async def test_the_result_counts_the_lost_keys_of_the_history_that_was_given_up(
     counts = KeyCounts((PrefixCount(MARKUP.encode(), 7, 0, 2),), 9, 4, 5, 5)
     keys = (KeyLoss(one, other, counts.reversed()), KeyLoss(other, one, counts))
     loss = LossReport(datetime.now(UTC), copies=(one, other), keys=keys)
-    repair = cluster.repair = repairs.PageRepair(cluster)
+    repair = cluster.repair = page_repairs.PageRepair(cluster)
     answer = Repair(CAUSE, Remedy("Keep it"), consent=Consent(keeps=("etcd-0", "etcd-1")))
     monkeypatch.setattr(repair, "answer_to", lambda _: answer)
     repair.ask(replace(QUESTION, loss=loss), ())
@@ -184,16 +184,16 @@ async def test_the_result_counts_the_lost_keys_of_the_history_that_was_given_up(
 
 @pytest.mark.parametrize("is_uncounted", [False, True])
 async def test_a_rebuild_from_a_minority_is_no_plain_success(browser, cluster, is_uncounted):
-    repair = cluster.repair = repairs.PageRepair(cluster)
+    repair = cluster.repair = page_repairs.PageRepair(cluster)
     repair.publish(replace(COMPARED, has_uncounted_loss=is_uncounted))
     repair.run.report.changes, repair.doing = ["start etcd-0"], ""
     assert ("writes may be lost" in (await browser.get(PAGE)).text) == is_uncounted
 
 
 async def test_no_answer_is_a_no(cluster, monkeypatch):
-    monkeypatch.setattr(repairs, "ANSWER_SECONDS", 0.01)
+    monkeypatch.setattr(page_repairs, "ANSWER_SECONDS", 0.01)
     with pytest.raises(Refused, match="nobody answered"):
-        await asyncio.to_thread(repairs.PageRepair(cluster).ask, QUESTION, ())
+        await asyncio.to_thread(page_repairs.PageRepair(cluster).ask, QUESTION, ())
 
 
 async def test_a_read_only_dashboard_starts_no_repair(cluster, tmp_path):

@@ -7,9 +7,9 @@ from collections.abc import Sequence
 from click.testing import CliRunner, Result
 
 from etcdpilot.cli.main import main
+from etcdpilot.lint.checked_releases import EVERY_LINE, Releases
+from etcdpilot.lint.etcd_starts import read
 from etcdpilot.lint.linter import correct_texts, findings_in
-from etcdpilot.lint.releases import EVERY_LINE, Releases
-from etcdpilot.lint.starts import read
 from etcdpilot.lint.texts import Document, LintFinding
 from etcdpilot.model.etcd.versions import Version
 

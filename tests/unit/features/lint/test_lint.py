@@ -14,8 +14,8 @@ import pytest
 
 from etcdpilot.clusterfile.load import load
 from etcdpilot.features.lint import command
-from etcdpilot.lint.releases import EVERY_LINE
-from etcdpilot.lint.starts import read
+from etcdpilot.lint.checked_releases import EVERY_LINE
+from etcdpilot.lint.etcd_starts import read
 from etcdpilot.lint.texts import Document
 from etcdpilot.lint.unparsed_lines import unchecked
 from etcdpilot.model.errors import Refused, SpecError

@@ -7,7 +7,7 @@ from codecs import BOM_UTF8
 import pytest
 
 from etcdpilot.lint.linter import UnsafeCorrection
-from etcdpilot.lint.settings import Setting
+from etcdpilot.lint.start_settings import Setting
 from etcdpilot.lint.texts import Edit, Place
 from etcdpilot.model.errors import SpecError
 from tests.unit.features.lint.lint_runs import corrected, found_in, run
@@ -246,7 +246,7 @@ def test_edits_at_wrong_offsets_are_refused(tmp_path, monkeypatch):
         start, end = node.start_mark.index, node.end_mark.index
         return Place(fragment.document, max(start - 1, 0), end - 1)
 
-    monkeypatch.setattr("etcdpilot.lint.manifests.place_of", too_early)
+    monkeypatch.setattr("etcdpilot.lint.yaml_files.place_of", too_early)
     name, before, _ = CASES["a map in one line"]
     assert refusal(tmp_path / name, before)
 

@@ -26,7 +26,7 @@ from etcdpilot.kube.interface import KubeConflict, KubeUnreachable
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import ClusterFailed, LockLost
 from etcdpilot.model.json_values import to_json
-from etcdpilot.model.reports.stream import Recording
+from etcdpilot.model.reports.recording_notes import Recording
 from etcdpilot.model.spec.resources import ResourceName
 
 NOW = datetime(2030, 1, 1, tzinfo=UTC)

@@ -23,12 +23,12 @@ from etcdpilot.etcd import etcd_pb2 as pb
 from etcdpilot.etcd import http_session
 from etcdpilot.etcd.api import responses
 from etcdpilot.etcd.endpoints import Endpoint
-from etcdpilot.hosts.connection.login import SshLogin
 from etcdpilot.hosts.connection.login_failures import quoted, unreachable
 from etcdpilot.hosts.connection.shell import read_all
+from etcdpilot.hosts.connection.ssh_login import SshLogin
 from etcdpilot.hosts.consumer_host import ConsumerHost, ThisMachine
 from etcdpilot.hosts.interface import HostFacts
-from etcdpilot.hosts.setup import look as look_script
+from etcdpilot.hosts.setup import look_at_host
 from etcdpilot.hosts.ssh import SshHost
 from etcdpilot.model.errors import ClusterFailed, HostFailed
 from etcdpilot.model.etcd.answers import MemberStatus
@@ -40,10 +40,10 @@ from etcdpilot.model.spec.consumers import ConsumerSpec, Program
 from etcdpilot.model.spec.logins import HostKeys, Ssh
 from etcdpilot.model.state.observation import DataObservation, Machine, ServiceObservation
 from etcdpilot.observing.installed.adoptable_members import content_of
-from etcdpilot.observing.installed.consumers import FILES, consumers_in, probes_in
-from etcdpilot.observing.members.cluster import look
+from etcdpilot.observing.installed.local_consumers import FILES, consumers_in, probes_in
+from etcdpilot.observing.members.cluster_observation import look
 from etcdpilot.observing.members.member_status import own_status
-from etcdpilot.observing.probes.metrics import read_arguments, read_metrics
+from etcdpilot.observing.probes.http_pages import read_arguments, read_metrics
 from etcdpilot.pki.authority import make_authority
 from etcdpilot.pki.certificate_parser import read_certificate
 from etcdpilot.rendering.consumer_settings import document_of
@@ -106,12 +106,12 @@ def test_a_host_with_an_invalid_answer_counts_as_unreachable(wrong: dict[str, An
 @pytest.mark.parametrize("shown", ["1e30", "inf", "nan", "-1"])
 def test_an_invalid_clock_makes_the_answer_of_a_host_invalid(shown: str) -> None:
     with pytest.raises(ValueError, match="its clock shows"):
-        look_script.clock({"clock": [shown]})
+        look_at_host.clock({"clock": [shown]})
 
 
 def test_only_valid_addresses_are_proposed_for_a_certificate() -> None:
     routes = ["10.0.0.2 dev eth0 src 10.0.0.1 uid 0", "10.0.0.3 dev eth0 src *.example.com uid 0"]
-    assert look_script.sources({"route": routes}) == ("10.0.0.1",)
+    assert look_at_host.sources({"route": routes}) == ("10.0.0.1",)
 
 
 NO_METRICS = "etcd_server_leader_changes_seen_total "

@@ -105,6 +105,6 @@ def test_no_other_module_listens():
     assert {str(each.relative_to(package)) for each in files} == {
         "libs/private_ports.py",
         "etcd/transport/tls_relay.py",  # has no port, but a Unix socket with mode 0600
-        "features/dashboard/access.py",  # only finds a free port
+        "features/dashboard/logins_and_sessions.py",  # only finds a free port
         "hosts/setup/probe_listener.py",  # gives a fixed answer
     }

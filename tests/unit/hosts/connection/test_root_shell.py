@@ -13,7 +13,7 @@ from etcdpilot.hosts.connection.root_shell import (
     Greeting,
 )
 from etcdpilot.hosts.connection.shell import RunningScript, read_all
-from etcdpilot.hosts.lock import lock_state
+from etcdpilot.hosts.lock_on_host import lock_state
 from etcdpilot.model.errors import HostFailed
 from etcdpilot.model.state.locks import HeldBy
 

@@ -14,8 +14,8 @@ from etcdpilot.files.environment import (
     user_command_environment,
 )
 from etcdpilot.hosts.connection import sudo_password
-from etcdpilot.hosts.connection.login import SshLogin
 from etcdpilot.hosts.connection.login_failures import NoRootShell
+from etcdpilot.hosts.connection.ssh_login import SshLogin
 from etcdpilot.hosts.connection.sudo_password import SudoPassword, password_for
 from etcdpilot.libs import prompts
 

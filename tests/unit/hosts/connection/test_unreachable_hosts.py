@@ -9,9 +9,9 @@ from typing import Any
 import asyncssh
 import pytest
 
-from etcdpilot.hosts.connection.login import SshLogin
 from etcdpilot.hosts.connection.login_failures import unreachable
 from etcdpilot.hosts.connection.root_shell import new_session
+from etcdpilot.hosts.connection.ssh_login import SshLogin
 
 
 @pytest.mark.parametrize(

@@ -12,8 +12,8 @@ from typing import Any
 
 import pytest
 
-from etcdpilot.hosts.connection.login import SshLogin
 from etcdpilot.hosts.connection.shell import Shell
+from etcdpilot.hosts.connection.ssh_login import SshLogin
 from etcdpilot.hosts.data_directory.data_download import COPY, Unpacking
 from etcdpilot.hosts.data_directory.local_copy import copy_here
 from etcdpilot.libs.wal.frames import ENTRY, SNAPSHOT

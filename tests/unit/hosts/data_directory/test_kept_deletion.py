@@ -113,7 +113,7 @@ def test_only_the_command_of_a_person_reaches_the_deletion():
     users = {str(x.relative_to(root)) for x in root.rglob("*.py") if deleting.search(x.read_text())}
     assert users == {
         "cli/backup/prune.py",
-        "console/recovery/pruned_copies.py",
+        "console/recovery/kept_copy_pruning.py",
         "drivers/kept_claims.py",
         "drivers/pod_data.py",  # only a claim that a restore has filled, and no member has used
         "workflows/backup/prune_copies.py",

@@ -17,7 +17,7 @@ from etcdpilot.model.steps.steps import (
     StartMembers,
     StopMembers,
 )
-from etcdpilot.planning.checks import failover, general_checks, nodes
+from etcdpilot.planning.checks import failover_checks, general_checks, node_checks
 from tests.unit.clusters import cluster, member
 from tests.unit.planning.checks.inputs import NAMES, RESTART, A, B, inputs
 from tests.unit.planning.kubeadm_inputs import NOW, inputs_of, node
@@ -47,7 +47,7 @@ SWITCH = SwitchToRestoredCluster(NAMES, NAMES, "c6", "")
 def test_the_failover_of_patroni_is_paused_while_it_could_lose_its_lock(states, paused, expected):
     state = inputs(states=states, wanted=cluster(consumers=(PATRONI,)), paused=paused)
     steps = [each for each in expected if each not in (PAUSE, RESUME)]
-    assert failover.with_failover_paused(state, steps) == expected
+    assert failover_checks.with_failover_paused(state, steps) == expected
 
 
 N1 = ("n1",)
@@ -65,7 +65,10 @@ N1 = ("n1",)
 )
 def test_a_control_plane_runs_only_while_its_member_does(changes, expected):
     steps = tuple(x for x in expected if not isinstance(x, StopControlPlane | StartControlPlane))
-    assert nodes.with_control_plane(inputs_of(node(**changes), node(), node()), steps) == expected
+    assert (
+        node_checks.with_control_plane(inputs_of(node(**changes), node(), node()), steps)
+        == expected
+    )
 
 
 @pytest.mark.parametrize(

@@ -37,7 +37,14 @@ from etcdpilot.model.state.recorded_state import AuthorityKept
 from etcdpilot.model.steps.certificate_steps import CreateAuthorities
 from etcdpilot.model.steps.member_steps import RemoveMember
 from etcdpilot.model.steps.steps import WriteFiles
-from etcdpilot.planning.checks import certificates, files, given, lifetimes, nodes, signers
+from etcdpilot.planning.checks import (
+    certificate_needs,
+    file_differences,
+    given,
+    lifetimes,
+    node_checks,
+    signer_checks,
+)
 from etcdpilot.planning.checks.clocks import late_clock_refusals, late_clock_warnings
 from tests.unit.clusters import cluster, member
 from tests.unit.planning.checks.inputs import (
@@ -116,7 +123,7 @@ def pair(*findings, owner=A, facts=VALID, purpose=Purpose.PEER):
     ],
 )
 def test_a_leaf_is_issued_again_if_it_is_wrong_or_running_out(changes, is_due, needs_restart):
-    assert bool(certificates.due(SPEC, leaf(**changes), WITH_CA, NOW)) == is_due
+    assert bool(certificate_needs.due(SPEC, leaf(**changes), WITH_CA, NOW)) == is_due
     assert lifetimes.can_replace(LEAF, showing(leaf(**changes)), NOW) != needs_restart
 
 
@@ -142,7 +149,7 @@ def test_the_own_client_certificate_follows_the_ca(changes, is_due):
         operator_trust=hashlib.sha256(b"PEM").hexdigest(),
     )
     assert (
-        bool(certificates.operator_due(replace(inputs(), recorded=replace(sound, **changes))))
+        bool(certificate_needs.operator_due(replace(inputs(), recorded=replace(sound, **changes))))
         == is_due
     )
 
@@ -159,7 +166,7 @@ def test_the_own_client_certificate_follows_the_ca(changes, is_due):
 def test_only_open_keys_in_the_state_are_sealed(is_wanted, changes, seals):
     recorded = replace(RECORDED, authorities=(replace(CA, **changes),))
     assert (
-        certificates.keys_to_seal(
+        certificate_needs.keys_to_seal(
             cluster(tls={"sealed": is_wanted}), ("peer-ca", CA.name), recorded
         )
         == (CA.name,) * seals
@@ -169,7 +176,7 @@ def test_only_open_keys_in_the_state_are_sealed(is_wanted, changes, seals):
 @pytest.mark.parametrize(("accepted", "refused"), [("", []), (A, [C]), (f"{A},{C}", [])])
 def test_a_new_member_needs_a_common_name_that_the_others_accept(accepted, refused):
     state = inputs(running(f"--peer-cert-allowed-cn={accepted}"), states="vv-")
-    assert refused_members(certificates.unaccepted_peer_refusals(state)) == refused
+    assert refused_members(certificate_needs.unaccepted_peer_refusals(state)) == refused
 
 
 @pytest.mark.parametrize(
@@ -375,10 +382,12 @@ def test_a_signer_with_the_same_key_is_taken_and_another_needs_a_rotation(
         given=GivenObservation(signers=((CA.name, observed),)),
     )
     signer = Signer("c", "k", SigningCommand(("sign",), "/", 1) if is_outside else None)
-    taken = dict(signers.signers_to_take(cluster(tls={"issuer": own_issuer(signer)}), recorded))
+    taken = dict(
+        signer_checks.signers_to_take(cluster(tls={"issuer": own_issuer(signer)}), recorded)
+    )
     assert taken.get(CA.name) is key_leaves
-    assert any(signers.signer_warnings(recorded)) == ("public_key" in changes)
-    assert (signers.no_other_signer(recorded) is None) == ("public_key" in changes)
+    assert any(signer_checks.signer_warnings(recorded)) == ("public_key" in changes)
+    assert (signer_checks.no_other_signer(recorded) is None) == ("public_key" in changes)
 
 
 @pytest.mark.parametrize(
@@ -396,11 +405,11 @@ def test_a_peer_certificate_must_cover_the_source_address(names, addresses, refu
     state = inputs(
         running(), running(sources=("10.9.9.9",)), wanted=GIVEN, given=GivenObservation(pairs=pairs)
     )
-    assert codes(certificates.source_refusals(state)) == refused
+    assert codes(certificate_needs.source_refusals(state)) == refused
     assert [
-        len(list(certificates.source_warnings(state, formed=x))) for x in (False, True)
+        len(list(certificate_needs.source_warnings(state, formed=x))) for x in (False, True)
     ] == warnings
-    for warning in certificates.source_warnings(state, formed=True):
+    for warning in certificate_needs.source_warnings(state, formed=True):
         assert ("reverse DNS" in warning) == bool(names)
         assert "Have a new certificate issued" in warning
 
@@ -429,7 +438,9 @@ def test_a_file_is_written_if_anything_about_it_differs(content, change):
     there = replace(FileObservation("/file", 0o640, "etcd", 3, digest), **change)
     recorded = replace(WITH_CA, key_hashes=((VALID.fingerprint, digest),))
     observed = as_read(replace(showing(VALID), files=(there,)))
-    assert files.differing((file,), observed, recorded, NOW) == ((file,) if change else ())
+    assert file_differences.differing((file,), observed, recorded, NOW) == (
+        (file,) if change else ()
+    )
 
 
 @pytest.mark.parametrize(
@@ -441,11 +452,11 @@ def test_kubeadm_renews_what_has_expired(left, has_expired):
         replace(node(), certificates=((f"/etc/kubernetes/pki/{x}", certificate(left)),))
         for x in (first, kubeadm.AUTHORITY)
     ]
-    due = nodes.expired_on_nodes(inputs_of(*hosts, node(api_expires=NOW + left)))
+    due = node_checks.expired_on_nodes(inputs_of(*hosts, node(api_expires=NOW + left)))
     assert due == (
         {"n1": (first,), "n2": (kubeadm.AUTHORITY,), "n3": (kubeadm.ALL,)} if has_expired else {}
     )
-    assert ("expired" in certificates.ends(certificate(left), NOW)) == has_expired
+    assert ("expired" in certificate_needs.ends(certificate(left), NOW)) == has_expired
 
 
 @pytest.mark.parametrize(

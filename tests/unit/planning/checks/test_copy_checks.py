@@ -28,8 +28,7 @@ from etcdpilot.model.steps.steps import (
     StartMembers,
     StopMembers,
 )
-from etcdpilot.planning.checks import copies, general_checks, proof
-from etcdpilot.planning.checks import gate as rules
+from etcdpilot.planning.checks import copies, gate_verdict, general_checks, proof
 from etcdpilot.planning.checks.copies import AffectedMembers
 from etcdpilot.workflows.change import gate
 from tests.unit.clusters import cluster
@@ -132,14 +131,14 @@ def test_a_member_is_filled_only_from_data_on_which_the_others_agree(
         SimpleNamespace(sides=[]),
         SimpleNamespace(sides=sides.split(), outliers=outliers),
     ]
-    monkeypatch.setattr(rules, "differences_in", lambda _: differences)
+    monkeypatch.setattr(gate_verdict, "differences_in", lambda _: differences)
     findings = [Finding.error("DAT-001", "", "")] * 2
     members = [copy(x, member_id=x * 16, leader=int(leader * 16, 16)) for x in "abc"]
     affected = AffectedMembers(
         removed=frozenset(leaving), filled=frozenset("d"), removed_first=frozenset(leaving)
     )
     evidence = SimpleNamespace(copies=copies_of(*members), members=())
-    plan = rules.with_difference_settled(PLAN, affected, evidence, findings)
+    plan = gate_verdict.with_difference_settled(PLAN, affected, evidence, findings)
     assert bool(plan.refusals) == (outcome == "refused")
     assert [each.step for each in plan.steps] == [MoveLeader("b", "a")] * (outcome == "hands over")
 

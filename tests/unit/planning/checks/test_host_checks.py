@@ -27,11 +27,11 @@ from etcdpilot.model.steps.steps import (
 )
 from etcdpilot.pki.authority import issue
 from etcdpilot.planning.checks import (
-    adopted,
-    data,
-    files,
+    adopted_checks,
+    data_checks,
+    file_differences,
     old_chart,
-    ownership,
+    ownership_checks,
     proof,
     scattered,
     systems,
@@ -93,10 +93,10 @@ def test_a_restart_needs_free_space(free, refused):
 def test_the_marker_says_whose_host_it_is(name):
     state = inputs(running(marker=marker(name)), wanted=cluster(adopted=ADOPTED), formed=False)
     wanted, observed, is_ours = state.wanted, state.observed.reachable[A], name == "prod"
-    assert data.ours(wanted, observed) == is_ours
-    assert ownership.is_of_another_state(A, state) == is_ours
-    assert ownership.runs_for_another(wanted, member(0), observed, RECORDED) != is_ours
-    assert any(ownership.of_another_cluster(wanted, member(0), observed)) != is_ours
+    assert data_checks.ours(wanted, observed) == is_ours
+    assert ownership_checks.is_of_another_state(A, state) == is_ours
+    assert ownership_checks.runs_for_another(wanted, member(0), observed, RECORDED) != is_ours
+    assert any(ownership_checks.of_another_cluster(wanted, member(0), observed)) != is_ours
 
 
 @pytest.mark.parametrize(
@@ -111,7 +111,7 @@ def test_the_marker_says_whose_host_it_is(name):
 )
 def test_members_must_answer_with_the_recorded_cluster_id(cluster_id, recorded, refused):
     state = inputs(answers=[status(0, cluster_id=cluster_id)], **recorded)
-    assert codes(ownership.foreign_cluster_refusals(state, [RESTART])) == refused
+    assert codes(ownership_checks.foreign_cluster_refusals(state, [RESTART])) == refused
 
 
 @pytest.mark.parametrize(
@@ -126,7 +126,7 @@ def test_members_must_answer_with_the_recorded_cluster_id(cluster_id, recorded, 
 )
 def test_only_hosts_that_cannot_have_a_quorum_are_offered_to_be_freed(names, others, is_advised):
     state = inputs(stopped(), *others, wanted=cluster(*map(member, range(1 + len(others)))))
-    assert bool(ownership.advice_to_free_hosts(state, names)) == is_advised
+    assert bool(ownership_checks.advice_to_free_hosts(state, names)) == is_advised
 
 
 @pytest.mark.parametrize(
@@ -148,7 +148,7 @@ def test_data_that_is_older_than_its_record_is_lost(noted, recorded, member_id, 
         EMPTY,
         states="ddd",
     )
-    assert list(data.lost_data(state)) == ([A, C] if is_lost else [C])
+    assert list(data_checks.lost_data(state)) == ([A, C] if is_lost else [C])
 
 
 @pytest.mark.parametrize(
@@ -165,9 +165,9 @@ def test_a_member_without_data_waits_only_while_the_others_can_start(
     hosts, states, refused, warnings
 ):
     state = inputs(*hosts, states=states)
-    assert refused_members(data.data_refusals(state, formed=True)) == refused
-    assert codes(data.data_refusals(state, formed=True, only_starting=True)) == ""
-    assert len(list(data.lost_warnings(state))) == warnings
+    assert refused_members(data_checks.data_refusals(state, formed=True)) == refused
+    assert codes(data_checks.data_refusals(state, formed=True, only_starting=True)) == ""
+    assert len(list(data_checks.lost_warnings(state))) == warnings
 
 
 @pytest.mark.parametrize(
@@ -182,13 +182,13 @@ def test_a_member_without_data_waits_only_while_the_others_can_start(
 )
 def test_an_empty_new_host_is_not_reported_as_lost_data(before, is_new):
     state = inputs(running(), EMPTY, states="vdv", wanted=cluster(before=(before,)))
-    (refusal,) = data.data_refusals(state, formed=True)
+    (refusal,) = data_checks.data_refusals(state, formed=True)
     assert ("new host" in refusal.what) == is_new
 
 
 def test_only_voters_of_the_file_that_are_down_count_as_crashing():
     stranded = stopped(is_stranded=True)
-    assert data.crashing_members(
+    assert data_checks.crashing_members(
         inputs(stranded, stranded, stopped(), stranded, states="dvdd")
     ) == {A}
 
@@ -208,7 +208,7 @@ def test_data_moves_only_to_a_free_place_and_under_a_guard(changes, adoption, re
         states="v",
         wanted=cluster(member(0), adopted=adoption),
     )
-    assert refused_members(data.data_refusals(state, formed=True)) == refused
+    assert refused_members(data_checks.data_refusals(state, formed=True)) == refused
 
 
 @pytest.mark.parametrize(
@@ -314,7 +314,10 @@ START, WRITE = StartMembers((A,)), WriteFiles(((A, ()),), "")
     ],
 )
 def test_no_member_has_to_connect_to_an_adopted_one_that_has_expired(states, steps, refused):
-    assert codes(adopted.expired_peer_refusals(inputs(EXPIRED, states=states), steps)) == refused
+    assert (
+        codes(adopted_checks.expired_peer_refusals(inputs(EXPIRED, states=states), steps))
+        == refused
+    )
 
 
 @pytest.mark.parametrize(
@@ -337,7 +340,7 @@ def test_an_adopted_member_that_has_missed_a_rescue_needs_our_files(first, state
         wanted=cluster(adopted=ADOPTED),
         authorities=(AuthorityKept("ca", "ours", VALID),),
     )
-    assert adopted.cannot_start_as_found(state, A) == needs_files
+    assert adopted_checks.cannot_start_as_found(state, A) == needs_files
 
 
 @pytest.mark.parametrize(
@@ -353,7 +356,7 @@ def test_an_adopted_member_that_has_missed_a_rescue_needs_our_files(first, state
 )
 def test_a_single_adopted_member_needs_our_files_for_a_new_address(before, states, needs_files):
     state = inputs(states=states, wanted=cluster(adopted=ADOPTED, before=(before,)))
-    assert adopted.cannot_start_as_found(state, B) == needs_files
+    assert adopted_checks.cannot_start_as_found(state, B) == needs_files
 
 
 @pytest.mark.parametrize(
@@ -369,7 +372,7 @@ def test_a_single_adopted_member_needs_our_files_for_a_new_address(before, state
 def test_only_options_that_matter_restart_an_adopted_member(changes, compared):
     options = dict.fromkeys(("name", "logger", "cert-file", "peer-key-file", "trusted-ca-file"), "")
     wanted = cluster(**{"tls": {"issuer": installed_issuer()}, **changes})
-    assert list(adopted.comparable(wanted, options)) == ["name", *compared.split()]
+    assert list(adopted_checks.comparable(wanted, options)) == ["name", *compared.split()]
 
 
 def test_the_replacement_of_an_unknown_program_is_announced():
@@ -382,7 +385,7 @@ def test_the_replacement_of_an_unknown_program_is_announced():
         states="vvvv",
         wanted=cluster(adopted=ADOPTED),
     )
-    (warning,) = adopted.program_warnings(state, (InstallBinaries((A, C, "etcd-3"), ""),))
+    (warning,) = adopted_checks.program_warnings(state, (InstallBinaries((A, C, "etcd-3"), ""),))
     assert A in warning
 
 
@@ -437,7 +440,7 @@ def test_only_other_settings_change_a_service(present, changes):
 def test_a_static_pod_beside_services_is_not_changed(step, refused):
     pod = member(0, service=replace(SERVICE, unit="/etc/kubernetes/manifests/etcd.yaml"))
     state = replace(inputs(), wanted=cluster(pod, member(1)))
-    refusals = list(adopted.static_pod_refusals(state, (step,)))
+    refusals = list(adopted_checks.static_pod_refusals(state, (step,)))
     assert codes(refusals) == refused
     assert all("migrate --to" in str(each.remedy) for each in refusals)
 
@@ -470,11 +473,11 @@ def test_a_lost_state_gets_only_advice_that_can_work(
     monkeypatch, place, key, issuer, names, way_out
 ):
     monkeypatch.setattr(
-        ownership, "platform_of", lambda _: SimpleNamespace(state_place=lambda: place)
+        ownership_checks, "platform_of", lambda _: SimpleNamespace(state_place=lambda: place)
     )
     backup = None if key is None else SimpleNamespace(recovery_key=key)
     state = replace(inputs(), wanted=cluster(tls={"issuer": issuer}, backup=backup))
-    refusal = ownership.of_another_state(state, names)
+    refusal = ownership_checks.of_another_state(state, names)
     assert ("--decrypt-with" in str(refusal.remedy)) == bool(key)
     assert way_out in str(refusal.remedy)
     assert refusal.what.split()[1] == ("members" if place else "hosts" if B in names else "host")
@@ -502,7 +505,9 @@ def test_members_that_a_chart_needs_are_not_destroyed(listed, states, removals):
 
 def test_the_guard_of_the_first_release_is_replaced():
     observed = as_read(running(files=(FileObservation("/guard", 0, "", 0, GUARD_SHA256),)))
-    assert files.differs(FileSpec("/guard", 0, "", Text(GUARD)), observed, RECORDED, set())
+    assert file_differences.differs(
+        FileSpec("/guard", 0, "", Text(GUARD)), observed, RECORDED, set()
+    )
 
 
 @pytest.mark.parametrize(
@@ -522,7 +527,7 @@ def test_an_alarm_that_blocks_a_restart_names_its_cure(alarm, states, command):
 
 @pytest.mark.parametrize(("names", "subject"), [((A,), f"{A} has"), ((A, B), f"{A} and {B} have")])
 def test_all_members_with_data_of_another_first_start_are_named(names, subject):
-    assert data.stale_first_start_refusal(names, cluster()).what.startswith(subject)
+    assert data_checks.stale_first_start_refusal(names, cluster()).what.startswith(subject)
 
 
 @pytest.mark.parametrize(
@@ -531,9 +536,9 @@ def test_all_members_with_data_of_another_first_start_are_named(names, subject):
 )
 def test_without_learners_a_member_without_data_waits_while_others_leave(release, states, refused):
     state = inputs(EMPTY, states=states, answers=[None, status(1, release)])
-    assert refused_members(data.data_refusals(state, formed=True)) == refused
+    assert refused_members(data_checks.data_refusals(state, formed=True)) == refused
 
 
 def test_a_node_of_kubeadm_keeps_its_own_files_after_a_restore():
     restored = node(cluster="c2")
-    assert adopted.is_untouched(inputs_of(restored, None, None).wanted, restored)
+    assert adopted_checks.is_untouched(inputs_of(restored, None, None).wanted, restored)

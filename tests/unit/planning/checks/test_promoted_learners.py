@@ -4,7 +4,7 @@ from copy import replace
 
 from etcdpilot.model.steps.member_steps import PromoteLearner
 from etcdpilot.model.steps.steps import WriteFiles
-from etcdpilot.planning.checks.data import empty_restart_refusals
+from etcdpilot.planning.checks.data_checks import empty_restart_refusals
 from etcdpilot.planning.checks.stops import deleted_data_refusals
 from tests.unit.planning.checks.inputs import NO_DATA, RESTART, A, codes, inputs, running
 

@@ -19,7 +19,7 @@ from etcdpilot.model.steps.release_steps import (
     SaveRaftSnapshots,
 )
 from etcdpilot.model.steps.steps import InstallBinaries, SaveSnapshot, StartMembers
-from etcdpilot.planning.checks import last_runs, learners, versions
+from etcdpilot.planning.checks import learner_checks, running_releases, version_checks
 from tests.unit.clusters import cluster, member
 from tests.unit.planning.checks.inputs import (
     ADOPTED,
@@ -80,7 +80,7 @@ def ran(release):
     ],
 )
 def test_a_cluster_changes_by_one_minor_release_from_a_safe_patch(releases, target, refused):
-    assert codes(versions.version_refusals(changing(releases, target))) == refused
+    assert codes(version_checks.version_refusals(changing(releases, target))) == refused
 
 
 @pytest.mark.parametrize(
@@ -93,7 +93,7 @@ def test_a_cluster_changes_by_one_minor_release_from_a_safe_patch(releases, targ
     ],
 )
 def test_a_refused_jump_names_the_next_release(release, target, between):
-    (refusal,) = versions.version_refusals(changing(release, target))
+    (refusal,) = version_checks.version_refusals(changing(release, target))
     assert str(refusal.remedy).endswith(f"upgrade {RECOMMENDED[between]}")
 
 
@@ -113,7 +113,7 @@ def test_a_refused_jump_names_the_next_release(release, target, between):
 )
 def test_a_missing_member_blocks_only_some_changes(target, states, refused):
     given = changing("3.6.16 3.6.16", target, states, (running(), running(), None))
-    assert codes(versions.version_refusals(given)) == refused
+    assert codes(version_checks.version_refusals(given)) == refused
 
 
 @pytest.mark.parametrize(
@@ -128,13 +128,17 @@ def test_a_missing_member_blocks_only_some_changes(target, states, refused):
     ],
 )
 def test_the_way_to_a_release_leads_through_each_line(first, target, way):
-    releases = versions.releases_on_the_way(V(first), V(target), lambda line: Version(*line, 99))
+    releases = version_checks.releases_on_the_way(
+        V(first), V(target), lambda line: Version(*line, 99)
+    )
     assert list(map(str, releases)) == [*way.split(), target]
 
 
 @pytest.mark.parametrize("newest", [None, V("3.5.29"), V("3.5.30")])
 def test_the_way_to_a_release_never_leads_back(newest):
-    assert versions.releases_on_the_way(V("3.5.30"), V("3.7.5"), lambda _: newest) == (V("3.7.5"),)
+    assert version_checks.releases_on_the_way(V("3.5.30"), V("3.7.5"), lambda _: newest) == (
+        V("3.7.5"),
+    )
 
 
 @pytest.mark.parametrize(
@@ -155,8 +159,8 @@ def test_the_way_to_a_release_never_leads_back(newest):
 )
 def test_each_change_of_the_release_has_its_preparation(releases, target, steps):
     given = changing(releases, target)
-    planned = versions.preparing_steps(
-        given.wanted, given.observed, {A: ""}, last_runs.releases(given)
+    planned = version_checks.preparing_steps(
+        given.wanted, given.observed, {A: ""}, running_releases.releases(given)
     )
     assert list(map(type, planned)) == steps
 
@@ -178,7 +182,8 @@ def test_a_downgrade_that_is_not_wanted_any_more_is_cancelled(downgrade, release
     given = inputs(answers=[status(0, downgrade_target=downgrade)] if downgrade else [])
     now = dict(zip(NAMES, map(V, releases.split()), strict=False))
     assert (
-        any(versions.cancelling_steps(cluster(version=V(target)), given.observed, now)) == cancels
+        any(version_checks.cancelling_steps(cluster(version=V(target)), given.observed, now))
+        == cancels
     )
 
 
@@ -195,7 +200,7 @@ def test_a_foreign_binary_serves_only_for_a_last_start(last, binary, installed):
     given = inputs(
         stopped(binary=Known(V(binary)), installed=False), states="ddv", answers=[status(2)]
     )
-    steps = versions.install_steps(given.wanted, given.observed, {A: LastRun(V(last))})
+    steps = version_checks.install_steps(given.wanted, given.observed, {A: LastRun(V(last))})
     releases = {name: step.version for step in steps for name in step.members}
     assert list(map(releases.get, NAMES)) == [installed, "3.5.30", None]
 
@@ -215,7 +220,7 @@ def test_a_foreign_binary_serves_only_for_a_last_start(last, binary, installed):
 def test_no_upgrade_takes_the_v2_api_away(release, option, target, refused):
     members = (member(0, options=(("enable-v2", option),) if option else ()),)
     given = changing("", target, "d", (ran(release),), members=members)
-    assert codes(versions.v2_refusals(given, V(target))) == refused
+    assert codes(version_checks.v2_refusals(given, V(target))) == refused
 
 
 @pytest.mark.parametrize(
@@ -233,14 +238,14 @@ def test_no_upgrade_takes_the_v2_api_away(release, option, target, refused):
 )
 def test_a_learner_needs_voters_that_are_known_to_support_it(releases, states, refused):
     given = changing(releases, "3.5.30", states)
-    assert codes(learners.learner_support_refusals(given, [AddLearner("new", ())])) == refused
+    assert codes(learner_checks.learner_support_refusals(given, [AddLearner("new", ())])) == refused
 
 
 def test_only_members_without_reachable_data_are_gone_for_good():
-    assert learners.gone_for_good(
+    assert learner_checks.gone_for_good(
         inputs(None, stopped(data=NO_DATA), stopped(), None, states="dddd")
     ) == (A, B)
-    assert learners.gone_for_good(inputs(None)) == ()
+    assert learner_checks.gone_for_good(inputs(None)) == ()
 
 
 @pytest.mark.parametrize(
@@ -248,14 +253,14 @@ def test_only_members_without_reachable_data_are_gone_for_good():
 )
 def test_a_stopped_member_starts_with_its_last_release(release, is_behind):
     given = inputs(ran(release), ran(release), states="vdd")
-    assert last_runs.releases(given) == {B: V(release)}
-    assert list(last_runs.behind(given)) == [B] * is_behind
+    assert running_releases.releases(given) == {B: V(release)}
+    assert list(running_releases.behind(given)) == [B] * is_behind
 
 
 def test_only_that_member_loses_the_options_that_its_last_release_lacks():
     options = (("unknown", "1"), ("snapshot-count", "9"), ("log-format", "json"))
     wanted = cluster(*(member(at, options=options) for at in range(3)))
-    before = last_runs.as_it_was(wanted, B, LastRun(V("3.4.45")))
+    before = running_releases.as_it_was(wanted, B, LastRun(V("3.4.45")))
     assert [each.options for each in before.members] == [options, options[:2], options]
 
 
@@ -273,15 +278,15 @@ def test_an_adopted_member_needs_a_release_that_fits_its_data(data, own, states,
     given = inputs(
         states=states, wanted=cluster(adopted=ADOPTED), stored=((A, StoredData((), data, own)),)
     )
-    assert codes(last_runs.missing_release_refusals(given)) == refused
+    assert codes(running_releases.missing_release_refusals(given)) == refused
 
 
 @pytest.mark.parametrize(("binary", "refused"), [("3.5.29", ""), ("3.5.30", "I19")])
 def test_a_local_member_needs_the_binary_that_it_last_ran(binary, refused):
     given = inputs(replace(ran("3.5.29"), binary=Known(V(binary))), states="dvv")
     local = replace(given, wanted=cluster(kind=HostKind.LOCAL))
-    assert codes(last_runs.missing_release_refusals(local)) == refused
-    assert codes(last_runs.missing_release_refusals(given)) == ""
+    assert codes(running_releases.missing_release_refusals(local)) == refused
+    assert codes(running_releases.missing_release_refusals(given)) == ""
 
 
 @pytest.mark.parametrize(
@@ -290,7 +295,7 @@ def test_a_local_member_needs_the_binary_that_it_last_ran(binary, refused):
 )
 def test_new_members_must_leave_the_file_until_the_cluster_has_learners(joining, advice):
     steps = [*(AddLearner(name, ()) for name in joining), RemoveMember(C, "", "")]
-    (refusal,) = learners.learner_support_refusals(
+    (refusal,) = learner_checks.learner_support_refusals(
         changing("3.3.26 3.3.26 3.3.27", "3.3.27"), steps
     )
     assert refusal.what.endswith(f": {A} and {B} run etcd 3.3.26.")
@@ -308,4 +313,4 @@ def test_new_members_must_leave_the_file_until_the_cluster_has_learners(joining,
 )
 def test_an_old_release_is_not_installed_on_a_processor_that_it_rejects(release, step, refused):
     given = changing("", release, hosts=(on_machine(architecture="arm64"),))
-    assert any(versions.processor_refusals(given, (step,))) == refused
+    assert any(version_checks.processor_refusals(given, (step,))) == refused

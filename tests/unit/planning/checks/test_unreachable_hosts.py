@@ -4,7 +4,7 @@ from types import SimpleNamespace
 
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.knowledge import Unknown
-from etcdpilot.planning.checks.ownership import unreachable_refusals
+from etcdpilot.planning.checks.ownership_checks import unreachable_refusals
 
 SUDO = "admin may not become root without a password."
 

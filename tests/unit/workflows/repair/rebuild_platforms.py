@@ -7,7 +7,7 @@ from pathlib import Path
 from unittest.mock import AsyncMock, Mock
 
 from etcdpilot.backups.plain_snapshot import BackupInput
-from etcdpilot.hosts import lock
+from etcdpilot.hosts import lock_on_host
 from etcdpilot.hosts.data_directory.disk_room import MEASURE
 from etcdpilot.hosts.data_directory.member_data import SEAL, MemberData
 from etcdpilot.hosts.foreign.foreign_member import ForeignMember
@@ -18,7 +18,7 @@ from etcdpilot.model.errors import LeftUnhealthy
 from etcdpilot.model.next_step import Means, Repair
 from etcdpilot.model.plans.events import Done
 from etcdpilot.model.repair_picture import Cure, Move
-from etcdpilot.model.reports.connections import LostMemberProbes
+from etcdpilot.model.reports.reachability import LostMemberProbes
 from etcdpilot.model.spec.containers import Engine
 from etcdpilot.model.spec.embedded_etcd import K3s
 from etcdpilot.model.spec.managers import PLAIN
@@ -66,7 +66,7 @@ class Machine(LocalMachine):
         self.name, self.site = name, site
 
     async def run(self, doing, script, *words, **options):
-        if script in (lock.ACQUIRE, lock.RENEW, lock.RELEASE):
+        if script in (lock_on_host.ACQUIRE, lock_on_host.RENEW, lock_on_host.RELEASE):
             return self.site.lock
         if script == MEASURE:
             return b"disk\0%d disk 9 9 %d 50%% /\0" % (1, self.site.free_kib) * 3

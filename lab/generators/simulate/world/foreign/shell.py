@@ -1,6 +1,6 @@
 """Answers the scripts that etcdpilot runs on a host whose unit is somebody else's."""
 
-from etcdpilot.hosts import lock
+from etcdpilot.hosts import lock_on_host
 from etcdpilot.hosts.data_directory import member_data
 from etcdpilot.hosts.data_directory.data_start import DATA_START
 from etcdpilot.hosts.foreign import foreign_member
@@ -85,9 +85,9 @@ LOOKING = {
     launches.START_LINES: services.start_lines,
     foreign_member.READ: read,
     foreign_member.UNIT_PROCESS: services.unit_process,
-    lock.ACQUIRE: acquire,
-    lock.RENEW: renew,
-    lock.RELEASE: release,
+    lock_on_host.ACQUIRE: acquire,
+    lock_on_host.RENEW: renew,
+    lock_on_host.RELEASE: release,
 }
 # These are methods of the host, and get the name of a service.
 OF_UNITS = {

@@ -11,8 +11,8 @@ from datetime import datetime
 from typing import Any, NoReturn
 
 from etcdpilot.features.confd.templates.gotime import format_time
-from etcdpilot.libs.gotemplate.errors import FunctionError
 from etcdpilot.libs.gotemplate.string_literals import REPLACEMENT, quote_rune
+from etcdpilot.libs.gotemplate.template_errors import FunctionError
 from etcdpilot.libs.gotemplate.values import (
     GoStruct,
     Mapped,

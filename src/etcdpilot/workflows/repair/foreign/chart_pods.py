@@ -10,7 +10,7 @@ from collections.abc import Collection, Iterator, Mapping
 from contextlib import contextmanager
 from copy import replace
 
-from etcdpilot.diagnosing.database.histories import answering_copies
+from etcdpilot.diagnosing.database.history_rules import answering_copies
 from etcdpilot.diagnosing.pods.pod_faults import (
     PodAdviser,
     advisers_of,
@@ -19,7 +19,7 @@ from etcdpilot.diagnosing.pods.pod_faults import (
     needs_volumes,
 )
 from etcdpilot.diagnosing.pods.pod_rollouts import going_back
-from etcdpilot.hosts.lock import held_anyway
+from etcdpilot.hosts.lock_on_host import held_anyway
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.code_names import NO_LOGIN
 from etcdpilot.model.findings import Finding

@@ -4,7 +4,7 @@ from collections.abc import Iterator, Mapping, Sequence
 from copy import replace
 from dataclasses import dataclass
 
-from etcdpilot.diagnosing.database.histories import answering_copies
+from etcdpilot.diagnosing.database.history_rules import answering_copies
 from etcdpilot.hosts.data_directory.member_data import BLOCKER, MemberData
 from etcdpilot.hosts.foreign.foreign_member import ForeignMember
 from etcdpilot.model.edits import FileEdit

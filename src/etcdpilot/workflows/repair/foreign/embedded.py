@@ -21,10 +21,10 @@ from etcdpilot.model.etcd.space import MIB, QUOTA_OPTION, is_full, quota_in
 from etcdpilot.model.findings import Finding
 from etcdpilot.model.next_step import REBUILD, Means, NextStep, Repair
 from etcdpilot.model.repair_picture import Cure, Picture
+from etcdpilot.model.reports.database_room import roomy_quota
 from etcdpilot.model.reports.diagnosis import Diagnosis
 from etcdpilot.model.reports.disk_room import Filling, RoomDemand
 from etcdpilot.model.reports.given_up import sides_of_survivors
-from etcdpilot.model.reports.room import roomy_quota
 from etcdpilot.model.reports.way_back import best_of_each_side, by_repair
 from etcdpilot.model.sentences import listed
 from etcdpilot.model.spec.embedded_etcd import Embedded, K3s

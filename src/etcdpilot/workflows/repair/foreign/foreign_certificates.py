@@ -48,9 +48,9 @@ from etcdpilot.pki.certificate_parser import (
     read_certificates,
     rejects,
 )
-from etcdpilot.pki.checks import CertificateContext, check_certificate
-from etcdpilot.pki.keys import load_key
+from etcdpilot.pki.private_keys import load_key
 from etcdpilot.pki.remedies import IssuedBy
+from etcdpilot.pki.usage_checks import CertificateContext, check_certificate
 from etcdpilot.planning.checks.clocks import signing_refusal
 
 URLS = {Purpose.SERVER: "advertise-client-urls", Purpose.PEER: "initial-advertise-peer-urls"}

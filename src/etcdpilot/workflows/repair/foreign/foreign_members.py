@@ -7,7 +7,7 @@ from copy import replace
 from functools import partial
 from itertools import chain
 
-from etcdpilot.diagnosing.database.histories import answering_copies
+from etcdpilot.diagnosing.database.history_rules import answering_copies
 from etcdpilot.diagnosing.failed_starts.unit_remedies import service_edits
 from etcdpilot.diagnosing.member_views import member_views
 from etcdpilot.diagnosing.summary.effects import is_cause_unknown
@@ -61,8 +61,8 @@ from etcdpilot.model.reports.raft_logs import Relation
 from etcdpilot.model.sentences import listed
 from etcdpilot.model.state.installed import InstalledMember
 from etcdpilot.observing.installed.routes import distinct_url
-from etcdpilot.observing.members.evidence import look_at_members
 from etcdpilot.observing.members.leaderless import is_leaderless_minority
+from etcdpilot.observing.members.member_evidence import look_at_members
 from etcdpilot.planning.repair.classifier import Wishes, classify
 from etcdpilot.planning.repair.faults import INTERRUPTED, denials_in, have_all_moved
 from etcdpilot.planning.repair.member_verdicts import PlatformFacts

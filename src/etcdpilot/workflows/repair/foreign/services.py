@@ -10,7 +10,7 @@ from itertools import chain
 
 from etcdpilot.applying.nodes import ControlPlanes
 from etcdpilot.diagnosing.cluster_state import CLUSTER
-from etcdpilot.diagnosing.database.histories import answering_copies
+from etcdpilot.diagnosing.database.history_rules import answering_copies
 from etcdpilot.diagnosing.wording.option_edits import target_of
 from etcdpilot.hosts.data_directory.member_data import STAGING, MemberData
 from etcdpilot.hosts.foreign.foreign_member import ForeignMember

@@ -6,7 +6,7 @@ from contextlib import AbstractContextManager
 from copy import replace
 from functools import partial
 
-from etcdpilot.diagnosing.database.histories import answering_copies
+from etcdpilot.diagnosing.database.history_rules import answering_copies
 from etcdpilot.diagnosing.pods.pod_faults import chart_advice
 from etcdpilot.diagnosing.quota import way_to_larger_quota
 from etcdpilot.drivers.member_volume import RejoinVolume
@@ -37,7 +37,7 @@ from etcdpilot.model.plans.plans import Plan
 from etcdpilot.model.repair_picture import Cure, Data, MemberPicture, Move, Picture
 from etcdpilot.model.reports.copies import DataCopy
 from etcdpilot.model.reports.histories import History, sides_of
-from etcdpilot.planning.commands.external_members import with_newcomer
+from etcdpilot.planning.commands.external_member_plans import with_newcomer
 from etcdpilot.planning.repair.classifier import Wishes
 from etcdpilot.planning.repair.faults import FULL
 from etcdpilot.planning.repair.volumes import VolumeJoiner, volume_plan

@@ -3,8 +3,8 @@
 import sys
 from collections.abc import Sequence
 
+from etcdpilot.diagnosing.advice_checks import advised_cluster
 from etcdpilot.diagnosing.cluster_state import statuses_of
-from etcdpilot.diagnosing.printed_steps import advised_cluster
 from etcdpilot.model.advice import Act, Command, Placeholder, Remedy, instruct
 from etcdpilot.model.reports.evidence import ClusterEvidence
 from etcdpilot.model.reports.judged_advice import judged_advice

@@ -34,7 +34,7 @@ from etcdpilot.model.state.restore_record import Restore, RestoreSource, identit
 from etcdpilot.model.steps.steps import EnableServices, StartMembers
 from etcdpilot.planning.commands.recover_quorum import quorum_refusals
 from etcdpilot.planning.commands.restore import restore_plan
-from etcdpilot.planning.commands.space import Worth, is_worth_it
+from etcdpilot.planning.commands.space_plans import Worth, is_worth_it
 from etcdpilot.planning.repair.cures import OF_MEMBERS, ChosenMove, is_mild, is_narrow, marker_plan
 from etcdpilot.planning.repair.table import is_healthy
 from etcdpilot.state.runs import runs

@@ -47,14 +47,14 @@ from etcdpilot.model.state.recorded_state import LostHost
 from etcdpilot.model.state.restore_record import Restore
 from etcdpilot.model.steps.steps import StopMembers
 from etcdpilot.model.units import time_text
-from etcdpilot.planning.checks.data import lost_data
+from etcdpilot.planning.checks.data_checks import lost_data
 from etcdpilot.planning.checks.scattered import moved_members
 from etcdpilot.planning.commands.recover_quorum import members_with_former_data, only_writer
-from etcdpilot.planning.commands.rescue import no_authority_to_sign, rescue_steps
-from etcdpilot.planning.commands.space import disarm_steps
+from etcdpilot.planning.commands.rescue_plan import no_authority_to_sign, rescue_steps
+from etcdpilot.planning.commands.space_plans import disarm_steps
 from etcdpilot.planning.converge.encryption import needs_tls_migration
-from etcdpilot.planning.converge.members import voting
-from etcdpilot.planning.converge.membership import is_added_by_others
+from etcdpilot.planning.converge.member_changes import voting
+from etcdpilot.planning.converge.membership_refusals import is_added_by_others
 from etcdpilot.planning.repair.faults import denials_in, faults_in
 from etcdpilot.workflows.repair.interface import PlatformMoves
 from etcdpilot.workflows.repair.moves import NEW_CA

@@ -27,10 +27,10 @@ from etcdpilot.model.repair_picture import Cure, Move, Picture
 from etcdpilot.model.reports.diagnosis import Diagnosis
 from etcdpilot.model.state.observation import BEFORE_RESTORE
 from etcdpilot.model.state.operations import OperationKind
-from etcdpilot.planning.checks.ownership import is_of_another_state, of_another_state
+from etcdpilot.planning.checks.ownership_checks import is_of_another_state, of_another_state
 from etcdpilot.planning.commands.open_operations import refusal_by
-from etcdpilot.planning.converge.members import voting
-from etcdpilot.planning.converge.returned import returned_names
+from etcdpilot.planning.converge.member_changes import voting
+from etcdpilot.planning.converge.returned_member_stops import returned_names
 from etcdpilot.planning.repair.faults import INTERRUPTED, cause_of
 from etcdpilot.platforms.registry import platform_of
 from etcdpilot.state.shared_problems import not_shared_yet

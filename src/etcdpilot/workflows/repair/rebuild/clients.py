@@ -5,8 +5,8 @@ import time
 from collections.abc import Iterator, Mapping
 from contextlib import suppress
 
-from etcdpilot.backups.v2_keys import export_v2
-from etcdpilot.diagnosing.members.options import EMPTY_RESTART, founding_again
+from etcdpilot.backups.v2_backups import export_v2
+from etcdpilot.diagnosing.members.option_risks import EMPTY_RESTART, founding_again
 from etcdpilot.files.atomic_writes import write_private
 from etcdpilot.hosts.data_directory.member_data import new_stamp
 from etcdpilot.model.advice import REPAIR_ON_HOSTS, Command, Remedy

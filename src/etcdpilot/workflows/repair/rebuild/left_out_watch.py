@@ -16,7 +16,7 @@ from etcdpilot.hosts.concurrency import cancel_all, gather_all
 from etcdpilot.libs.snapshot.tables import StoredMember
 from etcdpilot.model.addresses import MemberUrl, is_own_machine
 from etcdpilot.model.advice import Command, Remedy
-from etcdpilot.model.reports.connections import LostMemberProbes
+from etcdpilot.model.reports.reachability import LostMemberProbes
 from etcdpilot.observing.probes.from_hosts import KNOCK_SECONDS, look_from
 from etcdpilot.workflows.repair.lost_hosts import ALL_HOSTS
 from etcdpilot.workflows.repair.rebuild.site import RebuildSite

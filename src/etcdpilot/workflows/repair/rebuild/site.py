@@ -8,7 +8,7 @@ from enum import Enum, auto
 from typing import TYPE_CHECKING, Literal, Protocol
 
 from etcdpilot.applying.nodes import ControlPlanes
-from etcdpilot.diagnosing.database.histories import answering_copies
+from etcdpilot.diagnosing.database.history_rules import answering_copies
 from etcdpilot.etcd.cluster_connection import ClientConfig
 from etcdpilot.hosts.data_directory.member_data import MemberData
 from etcdpilot.model.advice import Command

@@ -8,9 +8,9 @@ from datetime import UTC, datetime
 from functools import partial
 from pathlib import Path
 
-from etcdpilot.backups.directory import DirectoryStore
+from etcdpilot.backups.directory_store import DirectoryStore
 from etcdpilot.backups.plain_snapshot import BackupInput
-from etcdpilot.backups.save import save_to_store
+from etcdpilot.backups.saving import save_to_store
 from etcdpilot.hosts.data_directory.data_mirror import DataMirror
 from etcdpilot.model.advice import Remedy
 from etcdpilot.model.code_names import NO_MEMBER_HAS_DATA

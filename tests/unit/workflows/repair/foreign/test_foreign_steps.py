@@ -5,7 +5,7 @@ from unittest.mock import AsyncMock, Mock
 
 import pytest
 
-from etcdpilot.diagnosing.database.histories import answering_copies
+from etcdpilot.diagnosing.database.history_rules import answering_copies
 from etcdpilot.diagnosing.failed_starts.unit_remedies import service_edits
 from etcdpilot.diagnosing.faults.start_faults import failed_members
 from etcdpilot.diagnosing.rules import diagnosis_of
@@ -16,8 +16,8 @@ from etcdpilot.model.findings import HealthQuestion
 from etcdpilot.model.knowledge import Unknown
 from etcdpilot.model.next_step import Repair
 from etcdpilot.model.repair_picture import Cure, Move
-from etcdpilot.model.reports.connections import LostMemberProbes
 from etcdpilot.model.reports.raft_logs import Relation
+from etcdpilot.model.reports.reachability import LostMemberProbes
 from etcdpilot.model.spec.containers import Engine
 from etcdpilot.model.spec.embedded_etcd import K3s
 from etcdpilot.model.spec.managers import Kubeadm, Manager

@@ -10,8 +10,8 @@ from etcdpilot.hosts.data_directory.member_data import STAGING
 from etcdpilot.model.consent import NO_CONSENT
 from etcdpilot.model.next_step import Means
 from etcdpilot.model.reports.clearance import open_topic
-from etcdpilot.model.reports.connections import LostMemberProbes
 from etcdpilot.model.reports.histories import strangers_among
+from etcdpilot.model.reports.reachability import LostMemberProbes
 from etcdpilot.model.spec.managers import Kubeadm
 from etcdpilot.model.spec.other_managers import Supervisord, Unmanaged
 from etcdpilot.model.staged_data import SwapState

@@ -21,10 +21,10 @@ from etcdpilot.model.knowledge import Unknown
 from etcdpilot.model.next_step import Deed, ManualTask, Repair, RepairRequest
 from etcdpilot.model.plans.plans import Refusal
 from etcdpilot.model.repair_picture import Cure, Move, Picture
-from etcdpilot.model.reports.connections import LostMemberProbes
 from etcdpilot.model.reports.copies import CopyKind
+from etcdpilot.model.reports.database_room import COMPACT_ALL
 from etcdpilot.model.reports.raft_logs import RaftLog
-from etcdpilot.model.reports.room import COMPACT_ALL
+from etcdpilot.model.reports.reachability import LostMemberProbes
 from etcdpilot.model.state.observation import EtcdObservation
 from etcdpilot.model.state.operations import OpenOperation, OperationKind
 from etcdpilot.model.state.restore_record import Restore

@@ -21,7 +21,7 @@ from etcdpilot.model.errors import (
     Refused,
     StalePlanError,
 )
-from etcdpilot.model.reports.connections import LostMemberProbes
+from etcdpilot.model.reports.reachability import LostMemberProbes
 from etcdpilot.model.state.observation import Process
 from etcdpilot.model.state.rebuild_record import rebuild_record_of
 from etcdpilot.state.lease import ClusterLease

@@ -18,8 +18,8 @@ from etcdpilot.model.consent import Consent, ShownCopy
 from etcdpilot.model.errors import HostFailed, Refused
 from etcdpilot.model.etcd.revisions import BUMP, revision_by_clock
 from etcdpilot.model.next_step import Repair
-from etcdpilot.model.reports.connections import LostMemberProbes
 from etcdpilot.model.reports.copies import CopyKind, DataCopy
+from etcdpilot.model.reports.reachability import LostMemberProbes
 from etcdpilot.model.state.restore_record import LogEnd, RestoreSource
 from etcdpilot.workflows.backup import source_choice
 from etcdpilot.workflows.backup.survivors import SalvagedCopies

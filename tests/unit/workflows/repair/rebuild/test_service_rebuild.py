@@ -23,7 +23,7 @@ from etcdpilot.model.errors import (
     Refused,
 )
 from etcdpilot.model.knowledge import Known
-from etcdpilot.model.reports.connections import LostMemberProbes
+from etcdpilot.model.reports.reachability import LostMemberProbes
 from etcdpilot.model.reports.starts import LogReport
 from etcdpilot.model.spec.managers import PLAIN
 from etcdpilot.model.state.installed import InstalledMember, LogSource
