@@ -114,7 +114,7 @@ STAGES: tuple[tuple[ProbeRow, ...], ...] = (
         ProbeRow("doubts:of_records", GLANCE, last=GLANCE),
         ProbeRow("doubts:of_open_shells", GLANCE, (no_plain_fault,), last=GLANCE),
         ProbeRow("doubts:of_objects", GLANCE, (own_hosts, no_plain_fault), last=GLANCE),
-        ProbeRow("doubts:due_or_refused", GLANCE, (no_plain_fault,), last=GLANCE),
+        ProbeRow("due_certificates:due_or_refused", GLANCE, (no_plain_fault,), last=GLANCE),
     ),
     # Logs and data.
     (
