@@ -375,11 +375,21 @@ class PodAdviser:
         manager = self.evidence.manager
         return manager if isinstance(manager, InPods) else InPods(kubectl=self.pods.kubectl)
 
+    @property
+    def is_joining(self) -> bool:
+        """Tell whether etcd has just started for a new entry. Any signs are of its old data."""
+        pod, entry = self.pod, self.member.entry if self.member else None
+        is_added = entry is not None and (entry.is_learner or not self.has_run)
+        is_fresh = pod.started is not None and not pod.is_overdue(self.evidence.now)
+        return (
+            is_added and is_fresh and pod.condition is PodCondition.RUNNING and not pod.script_step
+        )
+
     def signs_of_separate_history(self) -> Iterator[str]:
         """Name what suggests that the others have formed their quorum without this pod's data."""
         fault = self.crash.fault if self.crash else StartFault.UNKNOWN
         has_other_cause = not fault.spoils_data and fault not in OF_IDENTITY
-        if self.works or has_other_cause or not quorum_of(self.evidence).holds:
+        if self.works or self.is_joining or has_other_cause or not quorum_of(self.evidence).holds:
             return
         volume = self.manager.volume_of(self.pod.name)
         if volume and volume.is_older:

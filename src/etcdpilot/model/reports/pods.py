@@ -101,8 +101,11 @@ class PodReport(Struct, frozen=True):
     def has_had_its_chance(self, now: datetime) -> bool:
         """Tell whether waiting is in vain, if it does not work. One failed start may be bad luck,
         but without a claim it leaves files that keep the script from joining."""
-        is_overdue = self.started is not None and now - self.started > START_TIME
-        return is_overdue or self.restarts >= (1 if self.data_volume else 2)
+        return self.is_overdue(now) or self.restarts >= (1 if self.data_volume else 2)
+
+    def is_overdue(self, now: datetime) -> bool:
+        """Tell whether its present container has run for longer than a start takes."""
+        return self.started is not None and now - self.started > START_TIME
 
     def is_stuck(self, now: datetime) -> bool:
         """Tell whether it halts a rollout, if it does not work."""

@@ -8,6 +8,7 @@ import subprocess
 import sys
 import tarfile
 from copy import replace
+from datetime import timedelta
 
 import pytest
 
@@ -22,10 +23,11 @@ from etcdpilot.observing.installed.installations import IS_ELSEWHERE, find_etcds
 from etcdpilot.observing.pods.old_charts import look_at_chart, synced_by
 from etcdpilot.observing.pods.pod_volumes import member_volumes
 from etcdpilot.workflows.members.external_members import with_comparison
+from tests.unit.doctor_evidence import NOW, SILENT, dead
 from tests.unit.observing.sample_pods import settings
 from tests.unit.observing.sample_services import RANCHER, service
 from tests.unit.planning.chart_inputs import InstalledChart, halfway, planned
-from tests.unit.pod_evidence import CRASHED, failing
+from tests.unit.pod_evidence import CRASHED, RUNNING, failing, in_pods, pod, reported, waiting
 from tests.unit.rancher_servers import Server, follow
 
 VOLUME = MemberVolume("m2", "m2", "disk-m2")
@@ -204,6 +206,18 @@ def test_doctor_gives_up_nothing_of_a_pod_that_may_have_a_separate_history(is_ol
     findings = diagnose(failing(crashed, shown_manager=manager))
     assert "separate history" in findings[0].what and "etcdpilot repair" in str(findings[0].remedy)
     assert not [each for each in findings if "delete pvc" in str(each.remedy)]
+
+
+@pytest.mark.parametrize(("seconds", "is_reported"), [(5, False), (3600, True)])
+def test_a_pod_that_has_just_started_to_rejoin_has_no_separate_history(seconds, is_reported):
+    """Its previous container was killed, and its new entry in the member list has no name yet."""
+    status = waiting("", exitCode=137) | RUNNING | {"restartCount": 1}
+    started = NOW - timedelta(seconds=seconds)
+    rejoining = reported(pod(2, status), is_stranger=True, started=started)
+    member = dead(2, SILENT)
+    added = replace(member, entry=replace(member.entry, client_urls=(), is_learner=True))
+    findings = diagnose(in_pods(rejoining, failed=(added,), shown_manager=CHART))
+    assert any("separate history" in each.what for each in findings) == is_reported
 
 
 @pytest.mark.parametrize(("days", "older"), [("122", ["a"]), ("112", []), ("111", [])])
