@@ -2,6 +2,7 @@
 
 import os
 import re
+from itertools import pairwise
 
 import pytest
 
@@ -278,6 +279,48 @@ def test_certificates_expire_while_the_members_keep_their_connections(
     site.assert_whole()
     kept = [host.show("etcd", "MainPID") in processes for host in site.hosts]
     assert kept == [not has_ca_expired] * 3
+
+
+@only_long
+def test_no_renewal_connects_a_majority_with_older_disks(three_hosts, tmp_path):
+    site = Broken(three_hosts, tmp_path, ALLBLUE)
+    older, data = site.hosts[1:], f"{ALLBLUE.data}/member"
+    site.restart_after(f"cp -a {data} /root/image")
+    until(lambda: site.etcdctl("put later write"), 60)
+    until(lambda: site.etcdctl("get later"), 60)
+    site.stop()
+    site.expire()
+    for host in older:
+        host.run(f"rm -r {data}; mv /root/image {data}")
+    site.start()
+    said = site.repair(code=1)
+    assert "node02 and node03 run without some writes" in said
+    for host in older:
+        host.run(re.search(rf"On {host.address}:\n +(.*)", said)[1])
+    assert "--member node01" in site.repair(code=3)
+    site.repair("--member", "node01")
+    site.assert_whole()
+    assert "write" in site.run("kv", "get", "later", *selecting(older)).stdout
+
+
+@only_long
+def test_an_expired_ca_of_the_clients_takes_a_rolling_restart(three_hosts, tmp_path):
+    site = Broken(three_hosts, tmp_path, ETCDADM)
+    authority, key_path = ETCDADM.authority
+    expired = redated(*(site.hosts[0].read(x).encode() for x in (authority, key_path)), -1)
+    site.stop()
+    for host in site.hosts:
+        host.run(f"cp {authority} {authority}.peers")
+        host.run("sed -i '/PEER_TRUSTED/s/ca.crt/ca.crt.peers/' /etc/etcd/etcd.env")
+        (host.root / authority.lstrip("/")).write_bytes(expired)
+    site.start()
+    for host in site.hosts:
+        until(lambda host=host: host.show("etcd", "ActiveState") == "active", 60)
+    site.repair()
+    site.assert_whole()
+    moments = ("ActiveExitTimestampMonotonic", "ActiveEnterTimestampMonotonic")
+    pauses = sorted([int(host.show("etcd", each)) for each in moments] for host in site.hosts)
+    assert all(back < next_stop for (_, back), (next_stop, _) in pairwise(pauses))
 
 
 @only_long

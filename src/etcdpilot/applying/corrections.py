@@ -1,6 +1,5 @@
 """Corrects members in their own files, watches them start, and takes a failed correction back."""
 
-from collections.abc import Sequence
 from copy import replace
 
 from etcdpilot.applying.context import StepContext
@@ -61,7 +60,7 @@ async def change_in_place(
                     await give_new_identity(correction, member, context)
     if isinstance(step, CorrectMembers):
         context.show_wait(f"waiting for {listed(step.members)} to start")
-        await restart_or_roll_back(step.corrections, context)
+        await restart_or_roll_back(step, context)
 
 
 async def give_new_identity(
@@ -82,11 +81,11 @@ def member_of(correction: MemberCorrection, context: StepContext) -> ForeignMemb
     return ForeignMember(next(filter(correction.target.is_for, context.installed)))
 
 
-async def restart_or_roll_back(
-    corrections: Sequence[MemberCorrection], context: StepContext
-) -> None:
+async def restart_or_roll_back(step: CorrectMembers, context: StepContext) -> None:
     """Raise ClusterFailed after a rollback. The members that still wait keep their files."""
-    failures = await gather_all(*(restart(each, context) for each in corrections))
+    corrections = step.corrections
+    attempt = restart_and_await_service if step.is_rolling else restart
+    failures = await gather_all(*(attempt(each, context) for each in corrections))
     error = None
     damage: dict[str, str] = {}
     for correction, failure in zip(corrections, failures, strict=True):
@@ -100,7 +99,9 @@ async def restart_or_roll_back(
             and (why := await logged_damage(correction, member))
         ):
             damage[correction.name] = why
-        elif failure and member.installed.engine and is_only_start(correction):
+        elif failure and (
+            step.is_rolling or (member.installed.engine and is_only_start(correction))
+        ):
             log = Remedy("Read its log:", member.installed.log.command)
             error = ClusterFailed(f"Could not start {member.installed.where}.", remedy=log)
         elif failure:  # the next round of the repair looks for its next fault
@@ -169,6 +170,28 @@ def rollback_risk(correction: MemberCorrection, member: InstalledMember) -> str:
         return "`force-new-cluster` would make it a cluster of its own"
     if correction.was_working and (old.data, old.wal) != (new.data, new.wal):
         return "it would start with other data"
+    return ""
+
+
+async def restart_and_await_service(correction: MemberCorrection, context: StepContext) -> str:
+    """Restart a member that refuses us, and wait until its log says that it serves.
+
+    A log may be too quiet for that, so a member that keeps running counts as back in the end.
+    """
+    from etcdpilot.observing.starts.failed_starts import examine
+
+    if failure := await restart(correction, context):
+        return failure
+    member = member_of(correction, context)
+    place = MemberLocation(correction.name, {}, correction.data, member.installed.log)
+    process, deadline = await member.process(), context.clock.monotonic() + PATIENCE
+    while context.clock.monotonic() < deadline:
+        start = await examine(member.installed.machine.run, place, with_data=False)
+        if start.log_report.is_serving:
+            break
+        if await member.process() != process:
+            return "exits"
+        await context.clock.sleep(1)
     return ""
 
 

@@ -113,6 +113,7 @@ class CorrectionFacts(Struct, frozen=True):
     unmounted: str = ""
     switches_data: bool = False  # to another directory
     is_static_pod: bool = False
+    renews_peer_ca: bool = False
     obstacles: tuple[str, ...] = ()  # to its next start, although it works now
 
 

@@ -20,7 +20,7 @@ from etcdpilot.model.steps.correction_steps import (
 )
 from etcdpilot.model.steps.member_steps import AddLearner, MoveLeader, PromoteLearner, RemoveMember
 from etcdpilot.planning.checks.proof import ROOM_TO_START
-from etcdpilot.planning.commands.corrections import PAUSE, RESTART_LATER, correction_plan
+from etcdpilot.planning.commands.corrections import MAY_PAUSE, PAUSE, RESTART_LATER, correction_plan
 from tests.unit.clusters import cluster
 from tests.unit.planning.checks.inputs import NAMES, A, B, C, codes, inputs, status
 from tests.unit.tables import cases
@@ -232,7 +232,21 @@ def renewing(name, *, is_authority=False, **changes):
         "all run": ([renewing(x) for x in (A, B, C)], Quorum(3, 3), []),
         "one is down": ([renewing(A), renewing(B), renewing(C, may_vote=False)], None, [(C,)]),
         "it has no data": ([renewing(C, may_vote=False, has_data=False)], None, []),
-        "the CA": ([renewing(x, is_authority=True) for x in (A, B, C)], Quorum(3, 3), [(A, B, C)]),
+        "the CA of the peers": (
+            [renewing(x, is_authority=True, renews_peer_ca=True) for x in (A, B, C)],
+            Quorum(3, 3),
+            [(A, B, C)],
+        ),
+        "the CA of the clients": (
+            [renewing(x, is_authority=True) for x in (A, B, C)],
+            Quorum(3, 3),
+            [(A,), (B,), (C,)],
+        ),
+        "that CA, and one is down": (
+            [renewing(x, is_authority=True, may_vote=x != C) for x in (A, B, C)],
+            None,
+            [(C,), (A,), (B,)],
+        ),
         "the CA of a minority": ([renewing(A, is_authority=True)], Quorum(3, 1, unseen=2), []),
     },
 )
@@ -251,3 +265,9 @@ def test_no_ca_is_renewed_if_a_running_member_would_not_start_again():
 def test_a_minority_is_told_that_it_keeps_the_expired_ca_until_a_restart():
     plan = plan_for("vvv", [renewing(A, is_authority=True)], Quorum(3, 1, unseen=2))
     assert RESTART_LATER.format(A) in plan.warnings
+
+
+@pytest.mark.parametrize(("states", "may_pause"), [("vvv", False), ("vvd", True)])
+def test_a_rolling_restart_for_a_ca_warns_of_a_pause_only_without_a_spare_voter(states, may_pause):
+    plan = plan_for(states, [renewing(x, is_authority=True) for x in (A, B)])
+    assert not plan.refusals and (MAY_PAUSE in plan.warnings) == may_pause

@@ -42,7 +42,11 @@ class RenewInPlace(OfMembers, KeepsMembership, frozen=True):
 
     explaining = ("corrections",)
     traits = Trait.HARMLESS
-    effects = NO_EFFECT
+
+    @property
+    def effects(self) -> Effects:
+        """Declare that the members may meet their peers again."""
+        return {DataEffect.CONNECTS: self.members}
 
     def __str__(self) -> str:
         return f"renew the certificates of {listed(self.members)} in their own files"
@@ -67,10 +71,14 @@ class EmptyMembers(OfMembers, KeepsMembership, frozen=True):
 
 
 class CorrectMembers(OfMembers, frozen=True):
-    """Edit the members' own files as corrected, and have systemd or the kubelet restart them."""
+    """Edit the members' own files as corrected, and have systemd or the kubelet restart them.
+
+    `is_rolling`: they serve but refuse us, and the next member stops only once they are back.
+    """
 
     members: tuple[str, ...]
     corrections: tuple[MemberCorrection, ...] = ()
+    is_rolling: bool = False
 
     explaining = ("corrections",)
     traits = Trait.PAUSES_MEMBER | Trait.STARTS

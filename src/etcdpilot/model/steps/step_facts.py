@@ -57,6 +57,7 @@ class DataEffect(Enum):
     REOPENS = auto()  # it keeps running, but opens its database again by path
     STARTS = auto()  # with its present data, which a leader may overwrite
     AWAITS = auto()  # it runs already
+    CONNECTS = auto()  # it gets certificates, with which it may reach peers that it could not
     # Its seat.
     ADMITS = auto()  # under a new ID, with which no old data can start
     FILLS = auto()  # it copies the leader

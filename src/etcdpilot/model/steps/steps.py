@@ -77,7 +77,11 @@ class WriteFiles(OfMembers, KeepsMembership, HasReason, frozen=True):
     because: str
 
     traits = Trait.HARMLESS | Trait.INSTALLS | Trait.HOUSEKEEPING | Trait.PART_OF_ROTATION
-    effects = NO_EFFECT
+
+    @property
+    def effects(self) -> Effects:
+        """Declare that the members with a new certificate may meet their peers again."""
+        return {DataEffect.CONNECTS: tuple(sorted(self.certified))}
 
     @property
     def certified(self) -> set[str]:

@@ -53,6 +53,7 @@ class AffectedMembers(Struct, frozen=True):
     abandoned: frozenset[str] = frozenset()  # their cluster ends, or gets other data
     closing: frozenset[str] = frozenset()  # they stop, or open their files again
     dropped: frozenset[DataEffect] = frozenset()  # from the content of all members
+    connected: frozenset[str] = frozenset()  # they get certificates, and take no part so far
 
     @property
     def is_any(self) -> bool:
@@ -92,6 +93,8 @@ def affected_members(plan: Plan, done: Sequence[Step]) -> AffectedMembers:
     known = restored | affected(done, DataEffect.STOPS, DataEffect.STARTS, DataEffect.AWAITS)
     starting, set_aside, removed, filled, removed_first = (set[str]() for _ in range(5))
     abandoned, closing, dropped = set[str](), set[str](), set[DataEffect]()
+    renewed = affected(steps, DataEffect.CONNECTS)
+    connected = {name for name in renewed if plan.start.state_of(name) not in WORKING}
     for effect, names in chain.from_iterable(step.effects.items() for step in steps):
         match effect:
             case DataEffect.STARTS:
@@ -117,7 +120,13 @@ def affected_members(plan: Plan, done: Sequence[Step]) -> AffectedMembers:
                 abandoned.update(names)
             case DataEffect.DROPS_HISTORY | DataEffect.DROPS_V2_STORE:
                 dropped.add(effect)
-            case DataEffect.AWAITS | DataEffect.COPIES | DataEffect.RESCUES | DataEffect.MOVES:
+            case (
+                DataEffect.AWAITS
+                | DataEffect.COPIES
+                | DataEffect.RESCUES
+                | DataEffect.MOVES
+                | DataEffect.CONNECTS
+            ):
                 pass  # every write stays with its member
             case _:
                 assert_never(effect)
@@ -130,6 +139,7 @@ def affected_members(plan: Plan, done: Sequence[Step]) -> AffectedMembers:
         frozenset(abandoned),
         frozenset(closing),
         frozenset(dropped),
+        frozenset(connected - abandoned - set_aside - filled),
     )
 
 

@@ -33,6 +33,11 @@ RESTART_TOGETHER = (
     "etcd reads its CA only at its start. Writes pause until a quorum has restarted. Open connections "
     "end, and a client can connect again only once it has the new CA certificate."
 )
+RESTART_IN_TURN = (
+    "etcd reads its CA only at its start, so one member after the other restarts. Open connections "
+    "end, and a client can connect again only once it has the new CA certificate."
+)
+MAY_PAUSE = "No voter is known to be spare, so writes may pause during each restart."
 RESTART_LATER = (
     "{} keeps the expired CA until its next start. The other hosts need the renewal too, and "
     "no member can restart alone."
@@ -81,9 +86,11 @@ def renewal_plan(
     """Plan to renew the certificates of all members, and only then to start any.
 
     A member that may vote goes on running, because etcd reads its certificate for each connection.
-    The exception is an expired CA. Members with the old one reject every new connection, so none
-    can restart alone: all restart together, if they are enough for a quorum.
+    The exception is an expired CA, which takes a rolling restart. But with the old CA of the peers,
+    members reject each other, so none can restart alone: all restart together, if they are enough
+    for a quorum.
     """
+    is_rolling = not any(member.renews_peer_ca for member in members)
     has_majority = running.voters - running.unseen >= running.needed
     refusals, starting = [], []
     for member in members:
@@ -97,8 +104,9 @@ def renewal_plan(
             refusals.append(replace(refusal, remedy=Remedy(refusal.remedy, STOP_FIRST)))
     record, restart = record_step(members), record_step(starting)
     steps: list[Step] = [record, RenewInPlace(record.members, record.corrections, restart.members)]
-    if starting:
-        steps.append(CorrectMembers(restart.members, restart.corrections))
+    in_turn = [member for member in starting if is_rolling and member.may_vote]
+    together = [member for member in starting if member not in in_turn]
+    steps += restarts_after_renewal(together, in_turn)
     warnings = list(api_server_warnings(starting))
     if any(member.correction.renewed_authorities for member in members):
         warnings.append(SAME_CA)
@@ -106,10 +114,26 @@ def renewal_plan(
         if member.correction.renewed_authorities and member.may_vote and not has_majority:
             warnings.append(RESTART_LATER.format(member.correction.name))
     without: OptOuts = {**WAS_READ, "login": "Only files of certificates change."}
-    if any(member.may_vote for member in starting):
+    if in_turn:
+        warnings.append(RESTART_IN_TURN)
+        if running.answering + len(together) <= running.needed:
+            warnings.append(MAY_PAUSE)
+            without = {**without, "quorum": "With an expired CA, no client can connect anyway."}
+    elif any(member.may_vote for member in starting):
         warnings.append(RESTART_TOGETHER)
         without = {**without, "quorum": "With an expired CA, no member could reconnect alone."}
     return plan_of(inputs, steps, refusals, warnings, without=without)
+
+
+def restarts_after_renewal(
+    together: Sequence[CorrectionFacts], in_turn: Sequence[CorrectionFacts]
+) -> Iterator[Step]:
+    """Yield one restart for the first group, and then one for each member of the second."""
+    if together:
+        record = record_step(together)
+        yield CorrectMembers(record.members, record.corrections)
+    for member in in_turn:
+        yield CorrectMembers((member.correction.name,), (member.correction,), is_rolling=True)
 
 
 def api_server_warnings(members: Sequence[CorrectionFacts]) -> Iterator[str]:

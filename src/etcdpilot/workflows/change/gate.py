@@ -44,6 +44,7 @@ from etcdpilot.planning.checks import stops
 from etcdpilot.planning.checks.copies import AffectedMembers
 from etcdpilot.planning.checks.gate_verdict import Readings, gate
 from etcdpilot.planning.checks.general_checks import preceded_by, with_late_comparison
+from etcdpilot.planning.checks.renewals import renewal_refusal
 from etcdpilot.workflows.change.failed_starts import holder_of_deleted_data, locate_member
 from etcdpilot.workflows.change.interface import CheckedPlan
 from etcdpilot.workflows.change.late_comparison import (
@@ -92,6 +93,9 @@ async def through_gate(
         plan = await with_stops_judged(plan, context)
     if (affected.abandoned or affected.dropped) and not plan.refusals:
         plan = await with_clearance_checked(plan, affected, context)
+    has_members = bool(plan.start.names or context.installed)  # a new cluster has no data yet
+    if affected.connected and has_members and not plan.refusals:
+        plan = await with_renewal_judged(plan, affected, context)
     if plan.refusals:
         return CheckedPlan(plan)
     is_owed, may_wait = promotes_earlier_learner(plan), may_compare_late(plan, affected)
@@ -202,6 +206,22 @@ async def with_deleted_files_copied(
             if pid := host.holder_of_deleted_data:
                 rescues.append(KeepDeletedFiles(name, pid, wanted.member(name).paths.data))
     return preceded_by(plan, rescues)
+
+
+async def with_renewal_judged(
+    plan: Plan, affected: AffectedMembers, context: ClusterContext
+) -> Plan:
+    """Refuse certificates with which running members would elect a leader that lacks writes.
+
+    The copies are read a second time only to confirm that.
+    """
+    to_read, voters = AffectedMembers(set_aside=affected.connected), len(plan.start.voters)
+    first = (await evidence_for_plan(context, to_read)).copies
+    if renewal_refusal(affected, voters, first, first) is None:
+        return plan
+    second = (await evidence_for_plan(context, to_read)).copies
+    refusal = renewal_refusal(affected, voters, second, first)
+    return refused(plan, refusal) if refusal else plan
 
 
 async def with_stops_judged(plan: Plan, context: ClusterContext) -> Plan:

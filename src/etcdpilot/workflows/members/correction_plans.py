@@ -133,6 +133,7 @@ async def describe(
         unmounted="" if is_working else start.unmounted,
         switches_data=place.data != locate_member(member).data,
         is_static_pod=member.is_static_pod,
+        renews_peer_ca=edited.path("peer-trusted-ca-file") in correction.renewed_authorities,
         obstacles=await start_obstacles(edited, correction, inputs) if may_serve else (),
     )
 

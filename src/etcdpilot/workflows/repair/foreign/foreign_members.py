@@ -34,7 +34,7 @@ from etcdpilot.model.edits import (
     ServiceEdit,
     SetAside,
 )
-from etcdpilot.model.errors import EtcdpilotError, Refused
+from etcdpilot.model.errors import EtcdpilotError
 from etcdpilot.model.etcd.comparison import Effort
 from etcdpilot.model.etcd.database_files import may_delay_commits
 from etcdpilot.model.facts import Ailment, AilmentKind, Fix
@@ -57,8 +57,6 @@ from etcdpilot.model.reports.certificate_rows import is_blocking
 from etcdpilot.model.reports.copies import DataCopy
 from etcdpilot.model.reports.diagnosis import Diagnosis
 from etcdpilot.model.reports.member_view import MemberView, name_at
-from etcdpilot.model.reports.raft_logs import Relation
-from etcdpilot.model.sentences import listed
 from etcdpilot.model.state.installed import InstalledMember
 from etcdpilot.observing.installed.routes import distinct_url
 from etcdpilot.observing.members.leaderless import is_leaderless_minority
@@ -431,7 +429,6 @@ class ForeignMembers(PlatformMoves):
         """
         if repair.means is not Means.RENEWAL:
             return repair.member_edits
-        self.require_harmless_election()
         edits, picture = self.renewal.edits(self.diagnosis.evidence.now), self.picture
         if picture.histories or picture.is_rebuilding or not picture.can_have_quorum:
             return edits
@@ -441,25 +438,6 @@ class ForeignMembers(PlatformMoves):
             if name_at(target, self.members) in with_data and self.can_make([start]):
                 edits.append(start)
         return edits
-
-    def require_harmless_election(self) -> None:
-        """Raise Refused if a renewal would connect members that could overwrite better data.
-
-        A renewal starts nobody, so the gate does not see that it allows an election.
-        """
-        running = [each for each in self.members if each.examination.runs and not each.works]
-        empty = {each.name: each for each in running if each.has_no_write}
-        with_data = tuple(each.name for each in self.members if not each.has_no_write)
-        if with_data and self.picture.has_majority(lambda member: member.name in empty):
-            raise harmful_election(list(empty.values()), "without data", with_data)
-
-        copies = self.diagnosis.evidence.copies
-        if any(each.leader for each in copies):
-            return
-        endangered = [each for each in copies if copies.fate(each) is Relation.DIFFERS]
-        lacking = {name for each in endangered for name in copies.of(each).missing_in}
-        if behind := [each for each in running if each.name in lacking]:
-            raise harmful_election(behind, "without some writes", tuple(x.name for x in endangered))
 
     @property
     def answering(self) -> tuple[str, ...]:
@@ -624,19 +602,3 @@ def is_ours(config: ClientConfig) -> bool:
         if any("etcdpilot.json" in member.machine.names(each) for each in folders):
             return True
     return False
-
-
-def harmful_election(behind: list[MemberView], lack: str, endangered: tuple[str, ...]) -> Refused:
-    """Build the refusal of a renewal, after which the members `behind` could elect a leader."""
-    stops = (
-        Remedy(f"On {each.installed.machine.name}:", each.installed.manager.stop).on(each.name)
-        for each in behind
-        if each.installed
-    )
-    names, runs = listed(tuple(each.name for each in behind)), "run" if len(behind) > 1 else "runs"
-    return Refused(
-        f"{names} {runs} {lack}, and only the certificates keep the members apart.",
-        why=f"After a renewal, an election could overwrite the data of {listed(endangered)}.",
-        remedy=Remedy("They must be stopped first.", *stops, "Then run this again."),
-        code="I7",
-    )

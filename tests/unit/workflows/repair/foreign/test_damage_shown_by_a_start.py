@@ -18,6 +18,7 @@ from etcdpilot.model.knowledge import Unknown
 from etcdpilot.model.next_step import Repair
 from etcdpilot.model.repair_picture import Cure, Move
 from etcdpilot.model.reports.starts import Probe
+from etcdpilot.model.steps.correction_steps import CorrectMembers
 from etcdpilot.workflows.repair.foreign.foreign_members import ForeignMembers
 from etcdpilot.workflows.repair.loop import RepairLoop
 from tests.unit.start_evidence import LINES, one_down, seen
@@ -54,7 +55,7 @@ async def start_m2(last_line):
     start = MemberCorrection(M2, (START,), "stamp", "/var/lib/etcd", "", name="m2")
     clock = Mock(monotonic=lambda: 0.0, sleep=AsyncMock())
     context = Mock(installed=(member,), clock=clock, uncorrected={"m2": start}, problems=[])
-    await restart_or_roll_back([start], context)
+    await restart_or_roll_back(CorrectMembers((start.name,), (start,)), context)
     return context.problems
 
 

@@ -8,32 +8,32 @@ import pytest
 from cryptography import x509
 from cryptography.hazmat.primitives.hashes import SHA256
 
+from etcdpilot.applying import corrections
 from etcdpilot.diagnosing.wording.option_edits import target_of
 from etcdpilot.hosts.foreign.foreign_member import ForeignMember
 from etcdpilot.model.advice import Remedy
+from etcdpilot.model.corrections import MemberCorrection
 from etcdpilot.model.edits import CertificateEdit
-from etcdpilot.model.errors import Refused
+from etcdpilot.model.errors import ClusterFailed, Refused
 from etcdpilot.model.next_step import Means, Repair
-from etcdpilot.model.reports.raft_logs import Relation
+from etcdpilot.model.steps.correction_steps import CorrectMembers
+from etcdpilot.observing.starts import failed_starts
 from etcdpilot.pki.certificate_parser import pem, read_certificate
 from etcdpilot.workflows.members import correction_plans
-from etcdpilot.workflows.repair.foreign.foreign_certificates import Renewal, renewal_of
+from etcdpilot.workflows.repair.foreign.foreign_certificates import renewal_of
 from etcdpilot.workflows.repair.foreign.foreign_members import ForeignMembers
 from etcdpilot.workflows.repair.interface import Attempts
 from lab.generators.broken.certificates import CA, ca_pem, key_of, key_pem, leaf_pem
 from tests.support.redating import redated
-from tests.unit.data_copies import copies_of, data_copy
 from tests.unit.diagnosing.installed_files import install
 from tests.unit.diagnosing.sound_members import member
 from tests.unit.planning.checks.inputs import inputs
-from tests.unit.start_evidence import all_down, one_down, seen
+from tests.unit.start_evidence import one_down, seen
 from tests.unit.workflows.repair.broken_clusters import (
-    WIPED,
     cluster_of,
     diagnosed,
     fault,
     installed,
-    three,
 )
 
 EXPIRED_CA = redated(ca_pem().encode(), key_pem(CA).encode(), -1).decode()
@@ -125,41 +125,25 @@ async def test_the_next_start_is_checked_although_the_expired_ca_locks_us_out(
 
 
 @pytest.mark.parametrize(
-    ("empty", "runs", "is_refused"),
-    [(2, True, True), (2, False, False), (1, True, False), (3, True, False)],
-    ids=["a majority", "it is stopped", "a minority", "a new cluster"],
+    ("processes", "looks"), [("777", 2), ("78", None)], ids=["it comes back", "it crashes"]
 )
-def test_a_renewal_does_not_connect_a_majority_without_data(monkeypatch, empty, runs, is_refused):
-    monkeypatch.setattr(Renewal, "edits", lambda *_: [])
-    starts = (seen(x, data=WIPED if x <= empty else None, runs=runs) for x in (1, 2, 3))
-    evidence = all_down(*starts, installed=three())
-    platform = ForeignMembers(cluster_of(evidence), diagnosed(evidence, fault()), Attempts())
-    renewal = Repair(fault(), Remedy(), means=Means.RENEWAL)
-    if is_refused:
-        with pytest.raises(Refused, match="m1 and m2 run without data"):
-            platform.edits_of(renewal)
+async def test_a_rolling_restart_goes_on_only_when_the_member_serves(monkeypatch, processes, looks):
+    serving = seen(1, '{"level":"info","msg":"ready to serve client requests"}')
+    examine = AsyncMock(side_effect=[seen(1), serving])
+    monkeypatch.setattr(failed_starts, "examine", examine)
+    monkeypatch.setattr(corrections, "restart", AsyncMock(return_value=""))
+    running = AsyncMock(installed=installed(1), process=AsyncMock(side_effect=processes))
+    monkeypatch.setattr(corrections, "member_of", lambda *_: running)
+    target = target_of(running.installed)
+    edit = CertificateEdit(target, "/pki/ca.crt", "old", "new", is_authority=True)
+    correction = MemberCorrection(target, (edit,), "now", "/data", "/wal", "m1")
+    context = Mock(
+        clock=Mock(monotonic=lambda: 0, sleep=AsyncMock()), uncorrected={"m1": correction}
+    )
+    step = CorrectMembers(("m1",), (correction,), is_rolling=True)
+    if looks is None:
+        with pytest.raises(ClusterFailed, match="Could not start"):
+            await corrections.restart_or_roll_back(step, context)
     else:
-        assert platform.edits_of(renewal) == []
-
-
-@pytest.mark.parametrize(
-    ("fate", "runs", "is_refused"),
-    [
-        (Relation.DIFFERS, True, True),
-        (Relation.DIFFERS, False, False),
-        (Relation.CONTAINS, True, False),
-    ],
-    ids=["older disks", "they are stopped", "only behind"],
-)
-def test_a_renewal_does_not_connect_a_majority_with_older_data(monkeypatch, fate, runs, is_refused):
-    monkeypatch.setattr(Renewal, "edits", lambda *_: [])
-    newest = data_copy("m3", "c1", fate=fate, missing_in=frozenset({"m1", "m2"}))
-    copies = copies_of(data_copy("m1", "c1"), data_copy("m2", "c1"), newest)
-    evidence = all_down(*(seen(x, runs=runs) for x in (1, 2, 3)), installed=three(), copies=copies)
-    platform = ForeignMembers(cluster_of(evidence), diagnosed(evidence, fault()), Attempts())
-    renewal = Repair(fault(), Remedy(), means=Means.RENEWAL)
-    if is_refused:
-        with pytest.raises(Refused, match="m1 and m2 run without some writes"):
-            platform.edits_of(renewal)
-    else:
-        assert platform.edits_of(renewal) == []
+        await corrections.restart_or_roll_back(step, context)
+        assert examine.await_count == looks

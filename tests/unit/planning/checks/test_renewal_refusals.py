@@ -1,0 +1,59 @@
+"""Which running members must not get new certificates."""
+
+from etcdpilot.libs.wal.summary import EntryMark
+from etcdpilot.model.reports.raft_logs import RaftLog
+from etcdpilot.planning.checks.copies import AffectedMembers, affected_members
+from etcdpilot.planning.checks.renewals import renewal_refusal
+from tests.unit.data_copies import copies_of, data_copy
+from tests.unit.planning.checks.inputs import A, B, C
+from tests.unit.planning.test_correction_plans import plan_for, renewing
+from tests.unit.tables import cases
+
+ALL = AffectedMembers(connected=frozenset((A, B, C)))
+
+
+def at(name, last, *, runs=True, term=2, **facts):
+    marks = {index: EntryMark(term, index) for index in range(1, last + 1)}
+    return data_copy(name, "c1", name, log=RaftLog(term, last, last, marks), runs=runs, **facts)
+
+
+def empty(name, **facts):
+    return at(name, 3, has_no_write=True, **facts)
+
+
+@cases(
+    "copies, stopped",
+    {
+        "older disks": ([at(A, 9), at(B, 9), at(C, 20)], f"{A} and {B}"),
+        "older disks beside a stopped member": (
+            [at(A, 9), at(B, 9), at(C, 20, runs=False)],
+            f"{A} and {B}",
+        ),
+        "they are stopped": ([at(A, 9, runs=False), at(B, 9, runs=False), at(C, 20)], ""),
+        "one is only behind": ([at(A, 9), at(B, 20), at(C, 20)], ""),
+        "an empty majority": ([empty(A), empty(B), at(C, 20)], f"{A} and {B}"),
+        "it is stopped": ([empty(A, runs=False), empty(B, runs=False), at(C, 20)], ""),
+        "an empty minority": ([empty(A), at(B, 20), at(C, 20)], ""),
+        "a new cluster": ([empty(A), empty(B), empty(C)], ""),
+        "behind a quorum": ([at(A, 20, leader=1), at(B, 20, leader=1), at(C, 9)], ""),
+        "apart from a quorum": (
+            [at(A, 30, term=3, leader=1), at(B, 30, term=3, leader=1), at(C, 20)],
+            C,
+        ),
+    },
+)
+def test_members_that_could_cost_a_write_must_stop_first(copies, stopped):
+    refusal = renewal_refusal(ALL, 3, copies_of(*copies), copies_of(*copies))
+    assert bool(refusal) == bool(stopped)
+    assert not refusal or f"Stop {stopped} first" in str(refusal.remedy)
+
+
+def test_a_member_that_goes_on_committing_is_only_read_later_than_the_others():
+    earlier, now = (copies_of(at(A, x), at(B, x), at(C, x + 5)) for x in (10, 20))
+    assert renewal_refusal(ALL, 3, earlier, earlier)
+    assert renewal_refusal(ALL, 3, now, earlier) is None
+
+
+def test_a_renewal_in_place_is_judged_only_for_members_that_take_no_part():
+    plan = plan_for("vvd", [renewing(x) for x in (A, B, C)])
+    assert affected_members(plan, ()).connected == {C}
