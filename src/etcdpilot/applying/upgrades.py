@@ -17,7 +17,8 @@ from etcdpilot.files.atomic_writes import writing
 from etcdpilot.files.scratch import scratch_folder
 from etcdpilot.libs.identifiers import as_hex
 from etcdpilot.libs.snapshot.bbolt import BoltFile
-from etcdpilot.libs.snapshot.tables import StoredMember, read_tables
+from etcdpilot.libs.snapshot.table_values import StoredMember
+from etcdpilot.libs.snapshot.tables import read_tables
 from etcdpilot.model.advice import Command, Placeholder, Remedy
 from etcdpilot.model.errors import ClusterFailed, HostFailed, SpecError
 from etcdpilot.model.etcd.answers import MemberEntry, MemberStatus

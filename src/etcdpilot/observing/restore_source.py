@@ -16,7 +16,8 @@ from etcdpilot.libs.snapshot.live_records import LiveRecords
 from etcdpilot.libs.snapshot.mvcc import newest_record
 from etcdpilot.libs.snapshot.records import REVISION
 from etcdpilot.libs.snapshot.sizes import sizes_by_prefix
-from etcdpilot.libs.snapshot.tables import AlarmKind, StoredAlarm, Tables, read_tables
+from etcdpilot.libs.snapshot.table_values import AlarmKind, StoredAlarm, Tables
+from etcdpilot.libs.snapshot.tables import read_tables
 from etcdpilot.libs.snapshot.trailer import DIGEST, read_trailer
 from etcdpilot.libs.snapshot.values import Expected, FaultKind, KeysHash, Manifest, Verdict
 from etcdpilot.libs.snapshot.verify import verify

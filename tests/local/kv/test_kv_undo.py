@@ -17,7 +17,7 @@ from etcdpilot.etcd.api.txn import Put
 from etcdpilot.etcd.client import CoreClient
 from etcdpilot.etcd.errors import Failure, UnknownOutcome
 from etcdpilot.libs.salvage.new_member import member_json
-from etcdpilot.libs.snapshot.tables import StoredMember
+from etcdpilot.libs.snapshot.table_values import StoredMember
 from etcdpilot.libs.snapshot.writer import write_snapshot
 from etcdpilot.testing.local_cluster import LocalCluster
 from etcdpilot.workflows.keys.undo_writes import KeyUndo, plan_undo

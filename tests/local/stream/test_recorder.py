@@ -28,7 +28,8 @@ from etcdpilot.libs.envelope.age_keys import new_identity, public_key_of
 from etcdpilot.libs.envelope.sealed_streams import WrongKey, unsealed
 from etcdpilot.libs.envelope.signatures import new_signing_key
 from etcdpilot.libs.snapshot.bbolt import BoltFile
-from etcdpilot.libs.snapshot.tables import Tables, read_tables
+from etcdpilot.libs.snapshot.table_values import Tables
+from etcdpilot.libs.snapshot.tables import read_tables
 from etcdpilot.libs.snapshot.values import RetentionPolicy
 from etcdpilot.model.errors import Refused
 from etcdpilot.model.etcd import comparison

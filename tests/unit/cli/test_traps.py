@@ -7,8 +7,8 @@ import click
 import pytest
 from click.testing import CliRunner
 
-from etcdpilot.cli.journal import journal_lines
 from etcdpilot.cli.main import main
+from etcdpilot.console.results.journal_output import journal_lines
 from etcdpilot.console.text import columns
 from etcdpilot.model.etcd.answers import Header, TxnResult
 from etcdpilot.state.step_journal import JournalEntry

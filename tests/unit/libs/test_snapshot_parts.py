@@ -13,7 +13,7 @@ from etcdpilot.libs.snapshot.bbolt import Corrupt
 from etcdpilot.libs.snapshot.cluster_identity import MOST_MEMBERS, is_of_cluster
 from etcdpilot.libs.snapshot.records import key_of, key_value, name_after, revision_of
 from etcdpilot.libs.snapshot.sizes import group_of
-from etcdpilot.libs.snapshot.tables import (
+from etcdpilot.libs.snapshot.table_values import (
     AlarmKind,
     AppliedProgress,
     StoredAlarm,

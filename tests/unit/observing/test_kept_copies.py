@@ -24,7 +24,7 @@ from etcdpilot.libs.snapshot.bbolt import BoltFile
 from etcdpilot.libs.snapshot.events import record_name
 from etcdpilot.libs.snapshot.mvcc import read_revisions
 from etcdpilot.libs.snapshot.samples import has_other_change
-from etcdpilot.libs.snapshot.tables import StoredMember
+from etcdpilot.libs.snapshot.table_values import StoredMember
 from etcdpilot.libs.snapshot.writer import write_snapshot
 from etcdpilot.libs.wal.frames import CHECKSUM, ENTRY, METADATA, SNAPSHOT, STATE, intact_records
 from etcdpilot.libs.wal.summary import summary_of

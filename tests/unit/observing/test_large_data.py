@@ -27,7 +27,7 @@ from etcdpilot.libs.snapshot.mvcc import live_names, records
 from etcdpilot.libs.snapshot.samples import last_puts
 from etcdpilot.libs.snapshot.writer import write_snapshot
 from etcdpilot.libs.wal.frames import intact_records
-from etcdpilot.libs.wal.summary import SegmentPieces, WalSegment
+from etcdpilot.libs.wal.segment import SegmentPieces, WalSegment
 from etcdpilot.model.errors import Refused
 from etcdpilot.model.etcd.revisions import RevisionFloor
 from etcdpilot.model.reports import progress

@@ -5,7 +5,7 @@ import os
 from etcdpilot.hosts.data_directory.member_data import MemberData
 from etcdpilot.hosts.foreign.this_machine import LocalMachine
 from etcdpilot.libs.salvage.new_member import framed, member_json, message
-from etcdpilot.libs.snapshot.tables import StoredMember
+from etcdpilot.libs.snapshot.table_values import StoredMember
 from etcdpilot.libs.snapshot.trailer import DIGEST
 from etcdpilot.libs.snapshot.writer import write_snapshot
 from etcdpilot.libs.varint import varint

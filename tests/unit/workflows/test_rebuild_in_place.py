@@ -10,7 +10,7 @@ import pytest
 from etcdpilot.console.repair.repair_summary import report_text
 from etcdpilot.hosts.data_directory.member_data import MemberData
 from etcdpilot.hosts.foreign.this_machine import LocalMachine
-from etcdpilot.libs.snapshot.tables import StoredMember
+from etcdpilot.libs.snapshot.table_values import StoredMember
 from etcdpilot.model.errors import Busy, ClusterFailed, HostFailed
 from etcdpilot.model.reports.starts import MemberLocation
 from etcdpilot.model.state.installed import LogSource

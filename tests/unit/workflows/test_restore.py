@@ -21,7 +21,7 @@ from etcdpilot.backups.keyring import Keyring
 from etcdpilot.cli.backup.drill import record_success
 from etcdpilot.diagnosing.database.returned_member_rules import returned_members
 from etcdpilot.libs.key_value import KeyValue
-from etcdpilot.libs.snapshot.tables import StoredLease
+from etcdpilot.libs.snapshot.table_values import StoredLease
 from etcdpilot.model.errors import ClusterFailed
 from etcdpilot.model.etcd.versions import Version
 from etcdpilot.model.knowledge import Known, Unknown

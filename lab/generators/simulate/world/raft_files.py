@@ -10,7 +10,7 @@ from etcdpilot.hosts.scripts.failed_start_scripts import BLOCK, READ_BLOCKS
 from etcdpilot.libs.key_value import KeyValue
 from etcdpilot.libs.snapshot.bbolt import Corrupt
 from etcdpilot.libs.snapshot.samples import SAMPLES, digested
-from etcdpilot.libs.snapshot.tables import StoredMember
+from etcdpilot.libs.snapshot.table_values import StoredMember
 from etcdpilot.libs.wal.summary import LAST_ENTRIES, EntryMark
 from etcdpilot.model.errors import HostFailed
 from etcdpilot.model.etcd.answers import MemberEntry

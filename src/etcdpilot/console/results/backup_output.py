@@ -18,7 +18,8 @@ from etcdpilot.console.text import clean, columns, mark, printable
 from etcdpilot.libs.key_value import KeyValue
 from etcdpilot.libs.snapshot.mvcc import OutOfRange, live_count, live_keys, read_revisions
 from etcdpilot.libs.snapshot.snapshot_diff import ChangeKind, KeyChange
-from etcdpilot.libs.snapshot.tables import Tables, read_tables
+from etcdpilot.libs.snapshot.table_values import Tables
+from etcdpilot.libs.snapshot.tables import read_tables
 from etcdpilot.libs.snapshot.values import V2_ENDING, KeysCompared, Manifest, V2Copy, Verdict
 from etcdpilot.model.errors import SpecError
 from etcdpilot.model.sentences import text_or_none

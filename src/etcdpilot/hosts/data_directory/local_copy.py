@@ -14,7 +14,7 @@ from pathlib import Path
 from etcdpilot.hosts.data_directory.data_download import KEPT, created, last_wal
 from etcdpilot.hosts.scripts.file_stamps import QUIET_SECONDS
 from etcdpilot.libs.wal.frames import is_blank
-from etcdpilot.libs.wal.summary import written_size
+from etcdpilot.libs.wal.segment import written_size
 
 PIECE = 1 << 20
 WORTH_A_LINK = 32 << 20

@@ -3,7 +3,8 @@
 from pathlib import Path
 
 from etcdpilot.libs.wal.frames import ENTRY, ends_properly, last_entry_after
-from etcdpilot.libs.wal.summary import WalSegment, summary_of
+from etcdpilot.libs.wal.segment import WalSegment
+from etcdpilot.libs.wal.summary import summary_of
 from etcdpilot.model.state.restore_record import LogEnd
 
 

@@ -20,7 +20,7 @@ from etcdpilot.libs.snapshot.bbolt import BoltFile
 from etcdpilot.libs.snapshot.events import record_name
 from etcdpilot.libs.snapshot.mvcc import KEYS, META, SCHEDULED, live_names, records
 from etcdpilot.libs.snapshot.patches import PatchedFile, patched
-from etcdpilot.libs.snapshot.tables import StoredMember
+from etcdpilot.libs.snapshot.table_values import StoredMember
 from etcdpilot.libs.snapshot.writer import write_snapshot
 from etcdpilot.libs.varint import varint
 from etcdpilot.libs.wal.frames import CHECKSUM, ENTRY, METADATA, SNAPSHOT, STATE

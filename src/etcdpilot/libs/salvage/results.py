@@ -4,7 +4,7 @@ from enum import Enum
 
 from msgspec import Struct
 
-from etcdpilot.libs.snapshot.tables import StoredMember
+from etcdpilot.libs.snapshot.table_values import StoredMember
 
 
 class Unsalvageable(Exception):

@@ -9,7 +9,7 @@ from collections.abc import Iterable
 from itertools import chain, combinations
 
 from etcdpilot.libs.identifiers import cluster_id
-from etcdpilot.libs.snapshot.tables import Tables
+from etcdpilot.libs.snapshot.table_values import Tables
 
 MOST_MEMBERS = 18  # 262,143 choices, a third of a second
 

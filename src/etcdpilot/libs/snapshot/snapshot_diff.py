@@ -11,7 +11,8 @@ from msgspec import Struct
 from etcdpilot.libs.key_value import KeyValue
 from etcdpilot.libs.snapshot.bbolt import BoltFile
 from etcdpilot.libs.snapshot.key_table import key_table
-from etcdpilot.libs.snapshot.tables import Tables, read_tables
+from etcdpilot.libs.snapshot.table_values import Tables
+from etcdpilot.libs.snapshot.tables import read_tables
 
 
 class ChangeKind(Enum):

@@ -32,7 +32,7 @@ from etcdpilot.libs.wal.frames import (
     records,
     records_after,
 )
-from etcdpilot.libs.wal.summary import WalSegment
+from etcdpilot.libs.wal.segment import WalSegment
 
 FILE_NAME = re.compile(r"[0-9a-f]{16}-[0-9a-f]{16}\.wal")
 FULL_FILE = 64_000_000  # etcd reserves so much, and begins the next file after it

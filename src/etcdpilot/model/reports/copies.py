@@ -27,8 +27,9 @@ from etcdpilot.model.state.member_state import majority
 
 if TYPE_CHECKING:
     from etcdpilot.libs.key_value import KeyValue
-    from etcdpilot.libs.snapshot.tables import StoredMember
-    from etcdpilot.libs.wal.summary import EntryMark, LogOrigin
+    from etcdpilot.libs.snapshot.table_values import StoredMember
+    from etcdpilot.libs.wal.origin import LogOrigin
+    from etcdpilot.libs.wal.summary import EntryMark
     from etcdpilot.model.state.restore_record import RestoreSource
 
 

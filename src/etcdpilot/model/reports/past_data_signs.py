@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING
 from msgspec import Struct
 
 if TYPE_CHECKING:
-    from etcdpilot.libs.wal.summary import LogOrigin
+    from etcdpilot.libs.wal.origin import LogOrigin
     from etcdpilot.model.reports.copies import DataCopy
     from etcdpilot.model.spec.backups import BackupComparison
 

@@ -19,7 +19,8 @@ from etcdpilot.etcd.errors import NotFound, Unsupported
 from etcdpilot.libs.key_value import KeyValue
 from etcdpilot.libs.snapshot.bbolt import BoltFile
 from etcdpilot.libs.snapshot.mvcc import live_keys
-from etcdpilot.libs.snapshot.tables import StoredRole, Tables, read_tables
+from etcdpilot.libs.snapshot.table_values import StoredRole, Tables
+from etcdpilot.libs.snapshot.tables import read_tables
 
 MOST = 20  # differences that are listed; the others are only counted
 LEASES_AT_ONCE = 64

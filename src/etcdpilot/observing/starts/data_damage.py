@@ -25,16 +25,12 @@ from etcdpilot.libs.snapshot.bbolt import BoltFile, Corrupt, NoMetaPage
 from etcdpilot.libs.snapshot.mvcc import KEYS, live_count, read_revisions
 from etcdpilot.libs.snapshot.records import fields
 from etcdpilot.libs.snapshot.samples import UNAPPLIED_ENTRIES, newest_writes
-from etcdpilot.libs.snapshot.tables import (
-    AlarmKind,
-    AppliedProgress,
-    StoredMember,
-    raft_members,
-    read_tables,
-)
+from etcdpilot.libs.snapshot.table_values import AlarmKind, AppliedProgress, StoredMember
+from etcdpilot.libs.snapshot.tables import raft_members, read_tables
 from etcdpilot.libs.wal.frames import is_blank, is_torn, last_entry_after, number, numbers_and_texts
 from etcdpilot.libs.wal.head import HEAD, owner
-from etcdpilot.libs.wal.summary import EntryMark, SegmentPieces, WalSummary, summary_of
+from etcdpilot.libs.wal.segment import SegmentPieces
+from etcdpilot.libs.wal.summary import EntryMark, WalSummary, summary_of
 from etcdpilot.model.etcd.answers import MemberEntry
 from etcdpilot.model.reports.raft_logs import RaftLog
 from etcdpilot.model.reports.starts import (

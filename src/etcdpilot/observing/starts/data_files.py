@@ -15,9 +15,11 @@ from etcdpilot.hosts.data_directory.data_files import LIST, listed_files
 from etcdpilot.hosts.scripts.failed_start_scripts import BLOCK, DOING, READ_BLOCKS, RunScript
 from etcdpilot.libs.snapshot.bbolt import BoltFile, Corrupt
 from etcdpilot.libs.snapshot.mvcc import read_revisions
-from etcdpilot.libs.snapshot.tables import Tables, read_tables
+from etcdpilot.libs.snapshot.table_values import Tables
+from etcdpilot.libs.snapshot.tables import read_tables
 from etcdpilot.libs.wal.head import HEAD, owner
-from etcdpilot.libs.wal.summary import SegmentPieces, summary_of
+from etcdpilot.libs.wal.segment import SegmentPieces
+from etcdpilot.libs.wal.summary import summary_of
 from etcdpilot.model.errors import HostFailed
 from etcdpilot.model.knowledge import Known, Unknown
 from etcdpilot.model.reports.raft_logs import NO_LOG, RaftLog

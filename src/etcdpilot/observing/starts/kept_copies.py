@@ -20,9 +20,10 @@ from etcdpilot.hosts.scripts.failed_start_scripts import BLOCK, READ_BLOCKS, Run
 from etcdpilot.libs.identifiers import as_hex
 from etcdpilot.libs.snapshot.bbolt import Corrupt
 from etcdpilot.libs.snapshot.samples import has_other_change
-from etcdpilot.libs.snapshot.tables import StoredMember, read_tables
+from etcdpilot.libs.snapshot.table_values import StoredMember
+from etcdpilot.libs.snapshot.tables import read_tables
 from etcdpilot.libs.wal.head import HEAD, owner
-from etcdpilot.libs.wal.summary import FIRST_FILE, first_request_time, read_origin
+from etcdpilot.libs.wal.origin import FIRST_FILE, first_request_time, read_origin
 from etcdpilot.model.errors import HostFailed
 from etcdpilot.model.etcd.answers import MemberEntry
 from etcdpilot.model.knowledge import Known

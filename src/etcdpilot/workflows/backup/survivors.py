@@ -21,7 +21,8 @@ from etcdpilot.drivers.data_place import DataPlace
 from etcdpilot.hosts.concurrency import cancel_all
 from etcdpilot.libs.snapshot.bbolt import BoltFile
 from etcdpilot.libs.snapshot.samples import newest_writes
-from etcdpilot.libs.snapshot.tables import StoredMember, read_progress
+from etcdpilot.libs.snapshot.table_values import StoredMember
+from etcdpilot.libs.snapshot.tables import read_progress
 from etcdpilot.model.errors import EtcdpilotError, HostFailed
 from etcdpilot.model.record_conflicts import RecordConflict
 from etcdpilot.model.reports.copies import (

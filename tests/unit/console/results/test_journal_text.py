@@ -7,7 +7,7 @@ from pathlib import Path
 
 import click
 
-from etcdpilot.cli.journal import journal_line
+from etcdpilot.console.results.journal_output import journal_line
 from etcdpilot.state.directory import StateFolder
 from etcdpilot.state.step_journal import Journal, entries
 from etcdpilot.workflows.change.journal import ClusterHistory

@@ -10,7 +10,7 @@ from etcdpilot.console.findings.diagnosis_json import diagnosis_document
 from etcdpilot.console.findings.diagnosis_output import diagnosis_text
 from etcdpilot.diagnosing.rules import diagnose, diagnosis_of
 from etcdpilot.diagnosing.summary.five_questions import health_answers
-from etcdpilot.libs.wal.summary import LogOrigin
+from etcdpilot.libs.wal.origin import LogOrigin
 from etcdpilot.model.errors import HostFailed
 from etcdpilot.model.etcd.answers import MemberEntry
 from etcdpilot.model.etcd.comparison import TOO_LARGE

@@ -13,7 +13,7 @@ from collections.abc import Collection, Iterable
 
 from etcdpilot.etcd.transport import dialer
 from etcdpilot.hosts.concurrency import cancel_all, gather_all
-from etcdpilot.libs.snapshot.tables import StoredMember
+from etcdpilot.libs.snapshot.table_values import StoredMember
 from etcdpilot.model.addresses import MemberUrl, is_own_machine
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.reports.reachability import LostMemberProbes

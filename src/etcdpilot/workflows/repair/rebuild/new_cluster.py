@@ -11,7 +11,8 @@ from etcdpilot.backups.plain_snapshot import BackupInput
 from etcdpilot.diagnosing.cluster_state import statuses_of
 from etcdpilot.libs.identifiers import as_hex
 from etcdpilot.libs.snapshot.bbolt import BoltFile
-from etcdpilot.libs.snapshot.tables import StoredMember, read_tables
+from etcdpilot.libs.snapshot.table_values import StoredMember
+from etcdpilot.libs.snapshot.tables import read_tables
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import Refused
 from etcdpilot.model.etcd.revisions import BUMP, revision_by_clock

@@ -8,7 +8,7 @@ from dataclasses import dataclass, field
 from pathlib import Path
 
 from etcdpilot.files.scratch import scratch_folder
-from etcdpilot.libs.snapshot.tables import StoredMember
+from etcdpilot.libs.snapshot.table_values import StoredMember
 from etcdpilot.model.advice import Advice, Command, Remedy
 from etcdpilot.model.code_names import WOULD_LOSE_WRITES
 from etcdpilot.model.consent import Consent

@@ -12,7 +12,7 @@ import pytest
 from etcdpilot.backups.plain_snapshot import BackupInput
 from etcdpilot.hosts.data_directory.member_data import MemberData
 from etcdpilot.libs.identifiers import as_hex
-from etcdpilot.libs.snapshot.tables import StoredMember
+from etcdpilot.libs.snapshot.table_values import StoredMember
 from etcdpilot.model.advice import Remedy
 from etcdpilot.model.consent import Consent, ShownCopy
 from etcdpilot.model.errors import HostFailed, Refused

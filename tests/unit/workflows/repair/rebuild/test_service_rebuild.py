@@ -14,7 +14,7 @@ from etcdpilot.applying.nodes import ControlPlanes
 from etcdpilot.hosts.data_directory import member_data
 from etcdpilot.hosts.data_directory.member_data import BLOCKER, VACATE
 from etcdpilot.hosts.foreign.this_machine import LocalMachine
-from etcdpilot.libs.snapshot.tables import StoredMember
+from etcdpilot.libs.snapshot.table_values import StoredMember
 from etcdpilot.model.errors import (
     Busy,
     ClusterFailed,
