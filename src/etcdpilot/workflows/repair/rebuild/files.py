@@ -98,10 +98,10 @@ async def remove_abandoned_files(diagnosis: Diagnosis, run: RepairRun) -> None:
     """Remove the files of a rebuild that was killed while it staged them. A failure only warns.
 
     All members must work. Otherwise one may be blocked, and then the others need their files. The
-    volumes of pods are left alone, because each look at one takes a helper pod.
+    claim of a pod is not listed without a helper pod, so its files stay.
     """
     evidence = diagnosis.evidence
-    if run.dry_run or evidence.pods or not all(member.works for member in diagnosis.members):
+    if run.dry_run or not all(member.works for member in diagnosis.members):
         return
     members, left = {}, {}
     for each in evidence.installed:
