@@ -20,7 +20,7 @@ from etcdpilot.model.advice import (
     Word,
     mention,
 )
-from etcdpilot.model.consent import NO_CONSENT, Consent, ShownCopy
+from etcdpilot.model.consent import NO_CONSENT, Consent
 from etcdpilot.model.edits import MemberEdit, Rejoin
 from etcdpilot.model.facts import EXPIRED_CA, FULL, LOCKED_OUT, LOST_QUORUM
 from etcdpilot.model.findings import Finding
@@ -28,7 +28,6 @@ from etcdpilot.model.lost_writes import Loss
 from etcdpilot.model.repair_picture import Cure, Move
 
 if TYPE_CHECKING:
-    from etcdpilot.model.errors import Refused
     from etcdpilot.model.losses import LossReport
 
 RESTORES = ("recover quorum", "recover data", "restore")
@@ -325,33 +324,6 @@ class Question:
 
 
 NextStep = Repair | Question | ManualTask
-
-
-def late_question(refusal: Refused, repair: Repair, topic: Topic) -> Question:
-    """Turn the refusal of a rebuild that has read the data into a question.
-
-    The answers are that rebuild again: with each choice of a member, or with the consent.
-    """
-
-    def again_with(option: Option, label: str) -> Repair:
-        """Return the refused repair, with this option added to its recovery command."""
-        assert refusal.recovery is not None
-        command = refusal.recovery.plus("{}", option)
-        remedy = Remedy(label, command)
-        return replace(repair, remedy=remedy, command=command, is_offered=True, options=(option,))
-
-    answers = []
-    if topic is Topic.HISTORY:
-        shown = tuple(ShownCopy(**each) for each in refusal.facts["copies"])
-        for name, *_ in shown:
-            answer = again_with(("--member", name), f"Keep the data of {name}:")
-            request = repair.request and replace(repair.request, member=name)
-            answers.append(replace(answer, request=request, consent=Consent((name,), shown)))
-    else:
-        answer = again_with(ACCEPT_LOSS, "Rebuild the cluster all the same:")
-        answers.append(replace(answer, shown_loss=refusal.lost))
-    text = f"{refusal.what}\n{refusal.why}"
-    return Question(repair.cause, topic, text, tuple(answers), loss=refusal.loss)
 
 
 def first_repair(advice: Advice) -> Command | None:

@@ -11,7 +11,7 @@ from etcdpilot.diagnosing.database.history_rules import title_for_keeping, way_t
 from etcdpilot.diagnosing.faults.start_faults import failed_members
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.code_names import DIFFERENT_CLUSTERS, DIFFERENT_DATA, DISK_FAULT, SPLIT_BRAIN
-from etcdpilot.model.consent import Consent
+from etcdpilot.model.consent import Consent, ShownCopy
 from etcdpilot.model.errors import EtcdpilotError, Refused
 from etcdpilot.model.findings import Finding
 from etcdpilot.model.next_step import (
@@ -238,6 +238,33 @@ def require_choice_honoured(repair: Repair, platform: RepairPlatform, run: Repai
             )
             what = f"{copy.name} is named by --member, but could only rejoin without its data."
             raise Refused(what, remedy=remedy, code="REF-001").with_facts(topic=Topic.HISTORY.value)
+
+
+def late_question(refusal: Refused, repair: Repair, topic: Topic) -> Question:
+    """Turn the refusal of a rebuild that has read the data into a question.
+
+    The answers are that rebuild again: with each choice of a member, or with the consent.
+    """
+
+    def again_with(option: Option, label: str) -> Repair:
+        """Return the refused repair, with this option added to its recovery command."""
+        assert refusal.recovery is not None
+        command = refusal.recovery.plus("{}", option)
+        remedy = Remedy(label, command)
+        return replace(repair, remedy=remedy, command=command, is_offered=True, options=(option,))
+
+    answers = []
+    if topic is Topic.HISTORY:
+        shown = tuple(ShownCopy(**each) for each in refusal.facts["copies"])
+        for name, *_ in shown:
+            answer = again_with(("--member", name), f"Keep the data of {name}:")
+            request = repair.request and replace(repair.request, member=name)
+            answers.append(replace(answer, request=request, consent=Consent((name,), shown)))
+    else:
+        answer = again_with(ACCEPT_LOSS, "Rebuild the cluster all the same:")
+        answers.append(replace(answer, shown_loss=refusal.lost))
+    text = f"{refusal.what}\n{refusal.why}"
+    return Question(repair.cause, topic, text, tuple(answers), loss=refusal.loss)
 
 
 def repairs_in(question: Question) -> list[Repair]:
