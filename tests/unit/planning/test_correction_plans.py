@@ -19,6 +19,7 @@ from etcdpilot.model.steps.correction_steps import (
     RenewInPlace,
 )
 from etcdpilot.model.steps.member_steps import AddLearner, MoveLeader, PromoteLearner, RemoveMember
+from etcdpilot.planning.checks.copies import affected_members
 from etcdpilot.planning.checks.proof import ROOM_TO_START
 from etcdpilot.planning.commands.corrections import MAY_PAUSE, PAUSE, RESTART_LATER, correction_plan
 from tests.unit.clusters import cluster
@@ -271,3 +272,8 @@ def test_a_minority_is_told_that_it_keeps_the_expired_ca_until_a_restart():
 def test_a_rolling_restart_for_a_ca_warns_of_a_pause_only_without_a_spare_voter(states, may_pause):
     plan = plan_for(states, [renewing(x, is_authority=True) for x in (A, B)])
     assert not plan.refusals and (MAY_PAUSE in plan.warnings) == may_pause
+
+
+def test_a_renewal_in_place_is_judged_only_for_members_that_take_no_part():
+    plan = plan_for("vvd", [renewing(x) for x in (A, B, C)])
+    assert affected_members(plan, ()).connected == {C}

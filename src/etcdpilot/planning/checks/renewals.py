@@ -48,7 +48,9 @@ def stop_first(running: Sequence[DataCopy], how: str, at_stake: Sequence[DataCop
     return Refusal(
         f"{names} {runs} {how}, and only the certificates keep the members apart.",
         f"After a renewal, a leader could overwrite the data of {listed(tuple(x.name for x in at_stake))}.",
-        Remedy(f"Stop {names} first.", *map(way_to_stop, running), "Then run this again."),
+        Remedy(
+            f"{names} must be stopped first.", *map(way_to_stop, running), "Then run this again."
+        ),
         "I7",
     )
 

@@ -2,11 +2,10 @@
 
 from etcdpilot.libs.wal.summary import EntryMark
 from etcdpilot.model.reports.raft_logs import RaftLog
-from etcdpilot.planning.checks.copies import AffectedMembers, affected_members
+from etcdpilot.planning.checks.copies import AffectedMembers
 from etcdpilot.planning.checks.renewals import renewal_refusal
 from tests.unit.data_copies import copies_of, data_copy
 from tests.unit.planning.checks.inputs import A, B, C
-from tests.unit.planning.test_correction_plans import plan_for, renewing
 from tests.unit.tables import cases
 
 ALL = AffectedMembers(connected=frozenset((A, B, C)))
@@ -45,15 +44,10 @@ def empty(name, **facts):
 def test_members_that_could_cost_a_write_must_stop_first(copies, stopped):
     refusal = renewal_refusal(ALL, 3, copies_of(*copies), copies_of(*copies))
     assert bool(refusal) == bool(stopped)
-    assert not refusal or f"Stop {stopped} first" in str(refusal.remedy)
+    assert not refusal or f"{stopped} must be stopped first" in str(refusal.remedy)
 
 
 def test_a_member_that_goes_on_committing_is_only_read_later_than_the_others():
     earlier, now = (copies_of(at(A, x), at(B, x), at(C, x + 5)) for x in (10, 20))
     assert renewal_refusal(ALL, 3, earlier, earlier)
     assert renewal_refusal(ALL, 3, now, earlier) is None
-
-
-def test_a_renewal_in_place_is_judged_only_for_members_that_take_no_part():
-    plan = plan_for("vvd", [renewing(x) for x in (A, B, C)])
-    assert affected_members(plan, ()).connected == {C}
