@@ -1,7 +1,7 @@
 """Every kind of bootstrap with every minor release of etcd, on hosts. Then all hosts boot again,
 and the cluster must start without the services that its first start needed.
 
-The table in docs/reference/deployment.md shows the results. Usually, three combinations run. With
+The table in docs/deploy/discovery.md shows the results. Usually, three combinations run. With
 ETCDPILOT_LONG=1, all of them run."""
 
 from __future__ import annotations

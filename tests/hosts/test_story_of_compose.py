@@ -26,7 +26,7 @@ WITHOUT_PUBLISHED_PORTS = re.sub(r" +ports: .*\n", "", CLUSTER)
 def test_compose_keeps_every_write_through_the_loss_of_a_member_and_of_the_majority(site, tmp_path):
     site.compose(WITHOUT_PUBLISHED_PORTS, *THREE)
     controller = Site(site.lab, tmp_path)
-    guide = Guide("recover/repair", {"docker-host": site.host.address, "DIR": "etcd2"})
+    guide = Guide("deploy/containers", {"docker-host": site.host.address})
     ledger = EtcdctlLedger({name: partial(etcdctl, site, name) for name in THREE})
 
     ledger.verify()
@@ -66,7 +66,8 @@ def lose_a_member(site, controller, guide, ledger):
     ledger.write("etcd1")
     logs = guide.arguments("etcdpilot logs etcd2 --host docker-host")
     until(lambda: "panic" in controller.run(*logs).stdout, 120)
-    in_place = " ".join(guide.arguments("etcdpilot repair --data-dir DIR"))
+    words = Guide("recover/repair", {"DIR": "etcd2"}).arguments("etcdpilot repair --data-dir DIR")
+    in_place = " ".join(words)
     until(lambda: "docker stop etcd2" in site.pilot(f"{in_place} --yes", code=3).stderr, 120)
 
     repaired = site.run(Guide("recover/outage").command("etcdpilot repair") + " --yes")

@@ -19,7 +19,7 @@ from tests.support.way_back import HEADING, WITH_LOSS, printed_way_back
 
 CLIENTS = ("Requires", "BindsTo")  # units that depend on etcd in these ways
 DOCTOR = ("deploy/existing-clusters", "etcdpilot doctor --host 10.0.1.10")
-REPAIR = ("recover/repair", "etcdpilot repair --host 10.0.1.10")
+REPAIR = ("deploy/existing-clusters", "etcdpilot repair --host 10.0.1.10")
 
 
 @pytest.mark.timeout(1200)

@@ -21,7 +21,7 @@ def test_k3s_keeps_every_write_through_the_loss_of_its_majority(three_hosts, tmp
     hosts = list(three_hosts.hosts)
     build_rancher(hosts, "k3s", ETCD[NEW])
     user = User(Site(three_hosts, tmp_path), "k3s", hosts)
-    guide = Guide("recover/repair", {"HOST…": " ".join(host.address for host in hosts)})
+    guide = Guide("deploy/k3s", {"HOST…": " ".join(host.address for host in hosts)})
     ledger = EtcdctlLedger({host.name: partial(etcdctl, host, "k3s") for host in hosts})
 
     ledger.verify()

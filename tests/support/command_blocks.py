@@ -25,7 +25,7 @@ PAGES_ON_HOSTS = (  # in an order in which their commands work on one cluster
     "recover/restore",
     "secure/certificates",
     "use/keys",
-    "reference/deployment",
+    "deploy/discovery",
 )
 # In deploy/state. They need a store and a git repository, so tests/hosts/test_team.py types them.
 TEAM_SECTIONS = ("Share the state", "Take turns", "Review, then apply")

@@ -63,7 +63,7 @@ class Ledger:
             assert eventually(partial(self.release.etcdctl, ordinal, *words)).split() == self.values
 
 
-def printed(release: ChartRelease, beginning: str, page: str = "recover/repair") -> list[str]:
+def printed(release: ChartRelease, beginning: str, page: str = "deploy/helm-charts") -> list[str]:
     pods = f"{release.namespace.name}/etcd"
     context = release.namespace.kubectl("config", "current-context").strip()
     in_the_lab = {"apisix/apisix-etcd": pods, "milvus/milvus-etcd": pods, "production": context}
@@ -98,7 +98,7 @@ def check_health(release: ChartRelease) -> None:
 
 
 def back_up(release: ChartRelease) -> None:
-    words = printed(release, "etcdpilot backup save etcd.db --pods", "deploy/existing-clusters")
+    words = printed(release, "etcdpilot backup save etcd.db --pods")
     done = release.namespace.laptop.run(*words)
     assert "password of root in etcd-root-password of the Secret etcd" in done.stderr
     assert "verified" in done.stdout and charts.PASSWORD not in done.stderr + done.stdout

@@ -124,7 +124,7 @@ def test_coredns_answers_from_current_data_while_members_and_certificates_change
         put_address(cluster, "10.0.0.2")
         names.wait_for("10.0.0.2")
         if "missing content-type field" in names.log.read_text():
-            pytest.xfail("CoreDNS lost a member in mid-answer: docs/reference/other-programs.md")
+            pytest.xfail("CoreDNS lost a member in mid-answer: docs/use/clients.md")
         assert not names.failures, names.log.read_text()
         cluster.run("backup", "save")
         put_address(cluster, "10.0.0.3")
