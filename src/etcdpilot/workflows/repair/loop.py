@@ -46,7 +46,6 @@ from etcdpilot.model.next_step import (
     Question,
     Repair,
     Topic,
-    late_question,
     moves_in,
     notes_in,
     unless_circular,
@@ -71,6 +70,7 @@ from etcdpilot.workflows.repair.lost_writes import (
 from etcdpilot.workflows.repair.next_step import (
     ABOUT_HISTORIES,
     REBUILDS,
+    late_question,
     require_choice_honoured,
     task_for,
 )

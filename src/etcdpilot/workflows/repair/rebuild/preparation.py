@@ -24,7 +24,6 @@ from etcdpilot.model.next_step import (
     Question,
     Repair,
     Topic,
-    late_question,
 )
 from etcdpilot.model.reports.member_snapshots import is_snapshot_name
 from etcdpilot.model.sentences import listed
@@ -34,6 +33,7 @@ from etcdpilot.planning.commands.restore_warnings import replacement_warning, wa
 from etcdpilot.workflows.backup.source_choice import SourceChooser
 from etcdpilot.workflows.backup.survivors import SalvagedCopies
 from etcdpilot.workflows.repair.interface import RepairRun
+from etcdpilot.workflows.repair.next_step import late_question
 from etcdpilot.workflows.repair.rebuild.files import Disks, NewCluster
 from etcdpilot.workflows.repair.rebuild.kept_files import FilesToPutBack, files_to_put_back
 from etcdpilot.workflows.repair.rebuild.left_out_watch import LeftOutWatch
