@@ -32,7 +32,6 @@ from etcdpilot.workflows.context.cluster import Cluster
 from etcdpilot.workflows.context.copy_sites import (
     LOGIN_SECONDS,
     CopySite,
-    foreign_sites,
     installed_sites,
     sites_of,
 )
@@ -43,6 +42,7 @@ from etcdpilot.workflows.context.kept_copies import (
     fetched_copy,
     only_in_state,
 )
+from etcdpilot.workflows.context.pod_sites import foreign_sites
 from etcdpilot.workflows.context.state_places import state_of
 
 NOT_BUILT = "The state does not know this cluster. To search anyway, pass --kept-copies."

@@ -165,6 +165,10 @@ class DataCopy(Struct, frozen=True):
         return self.process.runs
 
     @property
+    def stop_command(self) -> Command | None:
+        return self.process.stop
+
+    @property
     def is_detached(self) -> bool:
         return self.process.is_detached
 

@@ -56,6 +56,6 @@ def stop_first(running: Sequence[DataCopy], how: str, at_stake: Sequence[DataCop
 
 
 def way_to_stop(copy: DataCopy) -> Remedy:
-    if copy.place is None or copy.process.stop is None:
+    if copy.place is None or copy.stop_command is None:
         return Remedy(instruct(f"Stop {copy.name} on its host.", Act.STOP)).on(copy.name)
-    return Remedy(f"On {copy.place.host or 'this machine'}:", copy.process.stop).on(copy.name)
+    return Remedy(f"On {copy.place.host or 'this machine'}:", copy.stop_command).on(copy.name)

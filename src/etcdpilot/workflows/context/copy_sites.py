@@ -16,7 +16,7 @@ from etcdpilot.etcd.transport.probe_deadlines import scaled
 from etcdpilot.hosts.cluster_hosts import hosts_of
 from etcdpilot.hosts.scripts.failed_start_scripts import RunScript
 from etcdpilot.libs.prompts import timeout_after_questions
-from etcdpilot.model.errors import EtcdpilotError, HostFailed
+from etcdpilot.model.errors import HostFailed
 from etcdpilot.model.member_refs import MemberRef, MemberRole, plain_name, retired
 from etcdpilot.model.reports.kept_copies import CLAIM_PREFIX
 from etcdpilot.model.reports.starts import MemberLocation
@@ -28,9 +28,7 @@ from etcdpilot.workflows.context.machines import machines_in
 
 if TYPE_CHECKING:
     from etcdpilot.drivers.pod_claims import Claim
-    from etcdpilot.workflows.context.cluster import Cluster
     from etcdpilot.workflows.context.cluster_context import ClusterContext
-    from etcdpilot.workflows.context.over_pods import FoundPods
 
 OpenShell = Callable[..., AbstractAsyncContextManager[RunScript]]  # takes `changes=True` to write
 LOGIN_SECONDS = 3.0
@@ -187,39 +185,3 @@ def place_of(member: InstalledMember) -> MemberLocation:
     if "wal-dir" in options:
         options["wal-dir"] = member.path("wal-dir").rstrip("/")
     return MemberLocation(member.name, options, member.data.rstrip("/"), member.log, member.host)
-
-
-def foreign_sites(cluster: Cluster, tools_image: str) -> list[CopySite]:
-    """List the volumes of the pods that were found, or else the data directories on hosts."""
-    found = cluster.pods
-    if found is None:
-        return installed_sites(cluster.installed)
-    sites = []
-    for at, member in enumerate(found.config.installed):
-        shell = partial(chart_shell, found, at, tools_image)
-        sites.append(CopySite(place_of(member), shell, (), ON_VOLUME, found.kubectl.namespace))
-    return sites
-
-
-@asynccontextmanager
-async def chart_shell(
-    found: FoundPods, at: int, tools_image: str, *, changes: bool = False
-) -> AsyncIterator[RunScript]:
-    """Use the member's container if it runs and has a shell. Otherwise start a temporary pod."""
-    from etcdpilot.drivers.chart_pods import ChartPods
-    from etcdpilot.observing.pods.pod_volumes import claim_of, helper_spec
-
-    pod = found.pods[at]
-    chart = ChartPods(found.api, found.kubectl, found.group.stateful_set or pod.pod, 0)
-    run: RunScript = partial(chart.run_in, pod.name, pod.container["name"], pod.name)
-    try:
-        await run("looking for a shell", "command -v stat && command -v dd")
-    except EtcdpilotError:
-        if not claim_of(pod):
-            raise
-        run = partial(chart.run_script, pod.name, helper_spec(pod, tools_image))
-    try:
-        yield run
-    finally:
-        for helper in chart.helpers.values():
-            await chart.delete(helper)

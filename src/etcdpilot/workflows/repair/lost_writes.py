@@ -53,9 +53,9 @@ from etcdpilot.workflows.backup.losses import (
     start_survey,
 )
 from etcdpilot.workflows.context.cluster import Cluster
-from etcdpilot.workflows.context.copy_sites import foreign_sites
 from etcdpilot.workflows.context.external import open_endpoints
 from etcdpilot.workflows.context.loss_survey import LossSurvey
+from etcdpilot.workflows.context.pod_sites import foreign_sites
 from etcdpilot.workflows.doctor import past_data_probes
 from etcdpilot.workflows.repair.foreign.foreign_members import ForeignMembers
 from etcdpilot.workflows.repair.interface import RepairPlatform, RepairRun
