@@ -60,7 +60,6 @@ def is_untouched(host: Host) -> bool:
     )
 
 
-@only_long
 def test_a_cluster_runs_on_certificates_of_others_and_takes_new_ones_without_a_restart(
     site: Site,
 ) -> None:

@@ -12,7 +12,6 @@ from lab.hosts.installations import charts
 from lab.hosts.installations.chart_release import PATIENCE, ChartRelease, eventually
 from lab.hosts.kubernetes.helm import needs_helm
 from lab.hosts.kubernetes.playground import Playground
-from lab.support.extent import LONG
 from tests.hosts.host_option import lines_of
 from tests.kubernetes.nodes import Finding, problems_in
 from tests.support.guides import Guide
@@ -35,12 +34,10 @@ def release(
 
 def test_a_lost_member_and_a_lost_majority_cost_no_write(release: ChartRelease) -> None:
     ledger = Ledger(release)
-    for stage in (check_health, back_up, lose_a_member, lose_the_majority):
+    for stage in (check_health, back_up, lose_a_member, lose_the_majority, regret):
         ledger.write(stage.__name__)
         stage(release)
         ledger.verify()
-    regret(release, ledger)
-    ledger.verify()
     ledger.write("the_end")
     ledger.verify()
 
@@ -131,19 +128,14 @@ def lose_the_majority(release: ChartRelease) -> None:
     eventually(lambda: len(namespace.list("pods")) == 3)
 
 
-def regret(release: ChartRelease, ledger: Ledger) -> None:
+def regret(release: ChartRelease) -> None:
     """The healthy cluster gets the data from before the rebuild, and then goes back."""
-    ledger.write("regret")
     run = partial(release.namespace.laptop.run, timeout=2 * PATIENCE)
     (kept,) = release.namespace.volume_of("data-etcd-0").glob("member.aside-*")
     rebuild = printed(release, "etcdpilot repair --rebuild --pods")
     wrong = run(*rebuild, "--backup", f"etcd-0:/bitnami/etcd/{kept.name}", *WITH_LOSS)
     assert "regret" not in eventually(partial(release.etcdctl, 0, "get", "--prefix", "/ledger/"))
-    way_back = printed_way_back(wrong.stdout)
-    if LONG:  # it is a second rebuild from a kept copy
-        run(*way_back.restore, "--yes")
-    else:
-        ledger.values.remove("regret")
+    run(*printed_way_back(wrong.stdout).restore, "--yes")
 
 
 def test_etcdctl_works_as_env_prints_it(release: ChartRelease) -> None:

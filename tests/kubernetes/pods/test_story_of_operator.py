@@ -16,7 +16,6 @@ import yaml
 
 from lab.hosts.installations.operated import OPERATOR, Operated
 from lab.hosts.kubernetes.namespaces import Namespace
-from lab.support.extent import LONG
 from tests.kubernetes.pods.guided_cluster import HOME, GuidedCluster, commands_in, guided_cluster
 
 
@@ -38,8 +37,7 @@ def test_a_cluster_keeps_every_write_from_its_installation_to_its_restore(demo: 
         try_to_work_against_the_operator(demo)
         edit_the_selector(demo)
         make_a_mistake_in_the_spec(demo)
-        if LONG:
-            create_one_that_must_not_start(demo)
+        create_one_that_must_not_start(demo)
         back_up_and_drill(demo)
     with demo.writing():
         delete_a_claim_under_its_pod(demo)
@@ -47,10 +45,9 @@ def test_a_cluster_keeps_every_write_from_its_installation_to_its_restore(demo: 
     with demo.writing():
         lose_a_claim(demo)
     kept_claim = lose_the_majority(demo)
-    kept_writes = set(demo.acknowledged)
     write_what_only_the_recording_has(demo)
     lose_all_data_and_restore(demo)
-    regret(demo, kept_claim, kept_writes)
+    regret(demo, kept_claim)
 
 
 def create_the_cluster(demo: GuidedCluster) -> None:
@@ -237,7 +234,7 @@ def lose_all_data_and_restore(demo: GuidedCluster) -> None:
     demo.require_every_write()
 
 
-def regret(demo: GuidedCluster, kept_claim: str, kept_writes: set[str]) -> None:
+def regret(demo: GuidedCluster, kept_claim: str) -> None:
     """The cluster gets the data from before its recovery, and then goes back as its status says."""
 
     def carry_out(request: str) -> None:
@@ -251,11 +248,7 @@ def regret(demo: GuidedCluster, kept_claim: str, kept_writes: set[str]) -> None:
     carry_out(f"{annotate}='restore etcd-2:pvc/{kept_claim}'")
     (way,) = demo.status["wayBack"]
     assert way not in of_recovery
-    way_back = next(line for line in way["advice"].splitlines() if "kubectl " in line)
-    if LONG:  # it is a second restore from a kept claim
-        carry_out(way_back)
-    else:
-        demo.acknowledged = kept_writes
+    carry_out(next(line for line in way["advice"].splitlines() if "kubectl " in line))
     demo.require_every_write()
 
 
