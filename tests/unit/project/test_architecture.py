@@ -27,7 +27,8 @@ from lab.support.paths import ROOT
 from tests.unit.project.command_parser import modules
 
 PACKAGE = Path(etcdpilot.__file__).parent
-ARCHITECTURE = (ROOT / "ARCHITECTURE.md").read_text()
+PAGES = ("ARCHITECTURE.md", "contributing/where-things-are.md")
+ARCHITECTURE = "".join((ROOT / page).read_text() for page in PAGES)
 
 
 def test_the_architecture_names_every_package():
@@ -40,6 +41,17 @@ def test_every_file_that_the_architecture_names_exists():
     assert len(named) > 20
     for path in named:
         assert (PACKAGE / path).exists() or (ROOT / path).exists(), path
+
+
+def test_the_code_of_the_worked_change_is_in_the_files_that_it_names():
+    blocks = re.findall(
+        r"`([\w/]+\.py)`[^`]*(?:`RULES`[^`]*)?```python\n(.*?)```", ARCHITECTURE, re.S
+    )
+    assert len(blocks) == 2
+    for path, code in blocks:
+        source = ((ROOT if path.startswith("tests/") else PACKAGE) / path).read_text()
+        lines = {line.strip() for line in source.splitlines()}
+        assert {line.strip() for line in code.splitlines()} - {"..."} <= lines, path
 
 
 def named_in_architecture() -> list[str]:
