@@ -54,6 +54,8 @@ from etcdpilot.observing.clock import Clock
 from etcdpilot.state.store import busy
 
 RECOVER = Command("recover quorum", again=True)
+# Another command may have done this one's work, or the opposite.
+LOOK_FIRST = Remedy("To see what the cluster file still asks for:", Command("plan"), CONTINUE)
 DESTROY = Command("destroy", again=True)
 RENEW_SECONDS = 5.0
 # a change on a host may begin so long after a confirmation: half of the time until it is stale
@@ -421,12 +423,8 @@ def suspended(seconds: float, holders: list[Holder], *, nobody: bool) -> LockLos
     if holders:
         why += f" Another etcdpilot has taken over: {holders[0].owner}."
     elif nobody:
-        return LockLost(
-            STOPPED,
-            why=why,
-            remedy=CONTINUE,
-        )
-    return LockLost(STOPPED, why=why, remedy=CONTINUE)
+        return LockLost(STOPPED, why=why, remedy=CONTINUE)
+    return LockLost(STOPPED, why=why, remedy=LOOK_FIRST)
 
 
 def taken(holders: list[Holder], free: list[str]) -> LockLost:
@@ -434,7 +432,7 @@ def taken(holders: list[Holder], free: list[str]) -> LockLost:
         why = f"Another etcdpilot has taken over: {holders[0].owner}."
     else:
         why = f"The hosts of {', '.join(free)} are unlocked: they restarted, or another etcdpilot took over and finished."
-    return LockLost(STOPPED, why=why, remedy=CONTINUE)
+    return LockLost(STOPPED, why=why, remedy=LOOK_FIRST)
 
 
 def unconfirmed(silent: list[str]) -> LockLost:

@@ -688,7 +688,7 @@ class TestTheFilledInDocument:
         monkeypatch.setenv("XDG_CACHE_HOME", str(tmp_path))
         checked_file_cache.keep(SMALL, tmp_path, load(SMALL))
         probe = (
-            "import sys, pathlib; from etcdpilot.clusterfile import cache, write; "
+            "import sys, pathlib; from etcdpilot.clusterfile import checked_file_cache as cache, write; "
             "assert cache.recall(sys.argv[1], pathlib.Path(sys.argv[2])); print(*sys.modules)"
         )
         modules = subprocess.check_output([sys.executable, "-c", probe, SMALL, tmp_path], text=True)

@@ -5,7 +5,6 @@ from unittest.mock import AsyncMock, Mock
 
 import pytest
 
-from etcdpilot.applying.host_lock import taken
 from etcdpilot.diagnosing.rules import diagnosis_of
 from etcdpilot.etcd.cluster_connection import ClientConfig
 from etcdpilot.model.edits import Rejoin, ServiceEdit
@@ -16,6 +15,7 @@ from etcdpilot.model.next_step import ManualTask, Means, Topic
 from etcdpilot.model.repair_picture import Cure
 from etcdpilot.model.reports.raft_logs import Relation
 from etcdpilot.pki.certificate_parser import chain
+from etcdpilot.state.lease import ClusterLease
 from etcdpilot.workflows.context.cluster import Cluster
 from etcdpilot.workflows.repair.foreign.foreign_certificates import renewal_of, unusable_leaves
 from etcdpilot.workflows.repair.foreign.foreign_members import ForeignMembers
@@ -88,7 +88,7 @@ async def test_a_stopped_cluster_is_rebuilt_only_if_too_few_members_can_start(in
 
 def test_a_lost_lock_advises_no_command_that_needs_a_cluster_file():
     with pytest.raises(LockLost) as lost:
-        RepairLoop(Mock()).go_on_after(taken([], ["a"]), Mock(), Mock())
+        RepairLoop(Mock()).go_on_after(ClusterLease._taken(Mock(), None), Mock(), Mock())
     assert lost.value.advice and not lost.value.advice.commands
 
 

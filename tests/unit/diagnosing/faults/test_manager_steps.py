@@ -278,6 +278,7 @@ DISKS = {
 }
 
 
+@pytest.mark.lab  # a fresh machine lacks `mount`
 @pytest.mark.parametrize("kind", DISKS)
 def test_the_printed_restore_leaves_the_data_on_its_own_disk(kind, tmp_path):
     apart = ["unshare", "--map-root-user", "--mount"] if "mount" in kind else []
