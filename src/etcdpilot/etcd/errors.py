@@ -114,7 +114,7 @@ class UnknownOutcome(EtcdError):
 
 
 class Rejected(EtcdError):
-    """etcd refused the call. Nothing was changed."""
+    """etcd refused the call. Nothing was changed, except by the write that exceeds the quota."""
 
 
 class NotYet(Rejected):
