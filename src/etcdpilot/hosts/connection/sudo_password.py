@@ -45,6 +45,7 @@ class SudoPassword:
         self.secret, self._origin, self._correction = secret, origin, correction
         self._accepted: set[str] = set()
         self._rejected_on, self._verdict = "", "has rejected"
+        self._cause: NoRootShell | None = None  # why it may be right all the same
         self._first_try = threading.Lock()
 
     @asynccontextmanager
@@ -57,14 +58,19 @@ class SudoPassword:
             await asyncio.sleep(TURN_PAUSE)
         try:
             if self._rejected_on:
-                raise NoRootShell(
-                    f"sudo on {self._rejected_on} {self._verdict} the password {self._origin}. "
-                    "It is not tried again, so that no account gets locked.",
-                    self._correction,
-                )
+                raise self._not_tried_again()
             yield
         finally:
             self._first_try.release()
+
+    def _not_tried_again(self) -> NoRootShell:
+        """Repeat the cause. The first try may have been for a shell that nobody has waited for."""
+        why = f"sudo on {self._rejected_on} {self._verdict} the password {self._origin}."
+        ending = "It is not tried again, so that no account gets locked."
+        if self._cause is None:
+            return NoRootShell(f"{why} {ending}", self._correction)
+        remedy = Remedy(self._cause.remedy, self._correction)
+        return NoRootShell(f"{why} {self._cause.why} {ending}", remedy)
 
     def note_accepted(self, account: str, *, was_asked: bool) -> None:
         if was_asked:
@@ -88,6 +94,7 @@ class SudoPassword:
         self._accepted.discard(account)
         self._rejected_on = host
         if cause:
+            self._verdict, self._cause = "has not accepted", cause
             why = f"sudo on {host} has not accepted the password {self._origin}. {cause.why}"
             remedy = Remedy(cause.remedy, self._correction)
             return NoRootShell(login_failures.with_output(why, of_sudo), remedy)

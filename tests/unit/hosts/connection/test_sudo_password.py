@@ -14,7 +14,7 @@ from etcdpilot.files.environment import (
     user_command_environment,
 )
 from etcdpilot.hosts.connection import sudo_password
-from etcdpilot.hosts.connection.login_failures import NoRootShell
+from etcdpilot.hosts.connection.login_failures import NoRootShell, second_question
 from etcdpilot.hosts.connection.ssh_login import SshLogin
 from etcdpilot.hosts.connection.sudo_password import SudoPassword, password_for
 from etcdpilot.libs import prompts
@@ -147,3 +147,13 @@ def test_a_note_does_not_hide_the_open_question():
     assert not shown.is_set()
     typed.set()
     assert shown.wait(30)
+
+
+async def test_a_later_try_repeats_why_the_password_may_be_right():
+    password = SudoPassword(b"right", "that you typed", "Type it again.")
+    password.note_rejected("clerk@h1:22", "clerk", "h1", "", second_question("clerk"))
+    with pytest.raises(NoRootShell) as refused:
+        async with password.turn_of("clerk@h2:22"):
+            pass
+    assert "a second question" in refused.value.why and "rejected" not in refused.value.why
+    assert "NOPASSWD" in str(refused.value.remedy)
