@@ -24,7 +24,7 @@ from pathlib import Path
 from typing import Any
 
 from etcdpilot.state.directory import StateFolder
-from etcdpilot.state.step_journal import Journal, entries
+from etcdpilot.state.journal import Journal, entries
 
 # Arguments of Python that run this file in any directory. With -P, lab/ hides no other module.
 WITH_CRASH = ("-P", __file__)

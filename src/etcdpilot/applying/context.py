@@ -34,8 +34,8 @@ from etcdpilot.observing.members.member_status import ask, patience_with
 from etcdpilot.observing.members.signs import membership
 from etcdpilot.observing.recorded_state import open_connection
 from etcdpilot.state.directory import LockedState
+from etcdpilot.state.journal import Journal
 from etcdpilot.state.records import IDENTITY, ROLLOUT, Identity
-from etcdpilot.state.step_journal import Journal
 
 if TYPE_CHECKING:
     from collections.abc import Mapping

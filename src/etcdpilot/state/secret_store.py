@@ -24,10 +24,10 @@ from etcdpilot.model.advice import Command
 from etcdpilot.model.errors import HostFailed, LockLost
 from etcdpilot.model.state.locks import CONTINUE, STOPPED, Holder
 from etcdpilot.state import lease
+from etcdpilot.state.journal import appended, shortened
 from etcdpilot.state.lease import ClusterLease
 from etcdpilot.state.named_object import NamedObject, annotation
 from etcdpilot.state.records import JOURNAL
-from etcdpilot.state.step_journal import appended, shortened
 from etcdpilot.state.store import RecordCopies, RecordDirectory, RecordPlaces, owner_of
 
 KIB = 1024

@@ -27,13 +27,13 @@ from etcdpilot.model.state.locks import CONTINUE, STOPPED, Holder, printable
 from etcdpilot.model.store_errors import StateUnavailable, StoreSilent, WriteConflict
 from etcdpilot.state import lease
 from etcdpilot.state import shared_problems as problems
+from etcdpilot.state.journal import appended, shortened
 from etcdpilot.state.last_copy import waiting_notes
 from etcdpilot.state.lease import ClusterLease
 from etcdpilot.state.records import JOURNAL
 from etcdpilot.state.shared_document import SharedDocument
 from etcdpilot.state.shared_problems import StateFault
 from etcdpilot.state.shelf import ShelfLease
-from etcdpilot.state.step_journal import appended, shortened
 from etcdpilot.state.store import RecordDirectory, RecordPlaces, owner_of
 from etcdpilot.state.vault import Vault, VaultSight
 

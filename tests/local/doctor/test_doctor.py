@@ -18,8 +18,8 @@ from etcdpilot.model.spec.cluster import Roster, RosterEntry
 from etcdpilot.model.state.membership import Membership
 from etcdpilot.observing.members.member_evidence import look_at_members
 from etcdpilot.state.directory import StateFolder
+from etcdpilot.state.journal import Journal
 from etcdpilot.state.runs import recorded
-from etcdpilot.state.step_journal import Journal
 from lab.generators.doctor.managed_faults import (
     MANAGED,
     ManagedFault,

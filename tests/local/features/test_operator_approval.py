@@ -14,7 +14,7 @@ from etcdpilot.features.operator import proposals
 from etcdpilot.features.operator.round import Round
 from etcdpilot.features.operator.status_writer import ResourceReport
 from etcdpilot.model.spec.resources import APPROVE, REQUEST, ResourceName
-from etcdpilot.state.step_journal import Journal
+from etcdpilot.state.journal import Journal
 from etcdpilot.workflows.context.cluster import Cluster
 from etcdpilot.workflows.context.cluster_file import read_file
 from lab.support.etcd_versions import every_line

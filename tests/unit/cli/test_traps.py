@@ -11,7 +11,7 @@ from etcdpilot.cli.main import main
 from etcdpilot.console.results.journal_output import journal_lines
 from etcdpilot.console.text import columns
 from etcdpilot.model.etcd.answers import Header, TxnResult
-from etcdpilot.state.step_journal import JournalEntry
+from etcdpilot.state.journal import JournalEntry
 from etcdpilot.workflows.doctor.member_logs import entries_since, lines_in
 
 

@@ -19,11 +19,11 @@ from etcdpilot.state.consumer_records import note_paused, paused_programs
 from etcdpilot.state.directory import KeptPair, StateFolder
 from etcdpilot.state.export import exported_records, files_of, import_state, payload_of
 from etcdpilot.state.generation_records import HAD_HERE, KEPT_FILE
+from etcdpilot.state.journal import Journal, entries
 from etcdpilot.state.lock import locked
 from etcdpilot.state.record_types import Note, Record, Stored
 from etcdpilot.state.records import ADDRESSES, AUTHORITIES, IDENTITY, SCHEDULES, Identity
 from etcdpilot.state.schedules import note_members
-from etcdpilot.state.step_journal import Journal, entries
 from etcdpilot.state.store import RecordPlaces
 from etcdpilot.state.user_passwords import password_of, provide_password
 from lab.support.paths import TESTS

@@ -21,13 +21,13 @@ from etcdpilot.model.errors import Busy, HostFailed, LockLost, SpecError
 from etcdpilot.model.state.locks import Progress
 from etcdpilot.state import lease, secret_store
 from etcdpilot.state.directory import StateFolder
+from etcdpilot.state.journal import Journal, entries, unfinished_step
 from etcdpilot.state.lease import LIFE_SECONDS, ClusterLease
 from etcdpilot.state.lock import locked
 from etcdpilot.state.named_object import NamedObject
 from etcdpilot.state.record_types import file_record
 from etcdpilot.state.records import CLIENT_CA, IDENTITY, OPERATIONS, SIZES, Identity
 from etcdpilot.state.secret_store import KIB, RecordSecret, key_of, name_of
-from etcdpilot.state.step_journal import Journal, entries, unfinished_step
 from tests.released.program import HERE, releases_with
 from tests.support.doubles.objects_in_memory import ObjectsInMemory
 

@@ -7,7 +7,7 @@ import click
 
 from etcdpilot.console.text import clean, mark, wrapped
 from etcdpilot.model.units import time_text
-from etcdpilot.state.step_journal import ABOUT_STATE, JournalEntry
+from etcdpilot.state.journal import ABOUT_STATE, JournalEntry
 
 # The command, by the run.
 SINGLE_ENTRIES = {

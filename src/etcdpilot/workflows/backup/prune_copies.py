@@ -42,9 +42,9 @@ from etcdpilot.observing.keys.key_counts import count_differences
 from etcdpilot.observing.starts.data_copies import v2_keys_of_copy
 from etcdpilot.observing.starts.kept_layout import BY_DESTROY, BY_HAND, OF_EARLIER_CLUSTER, is_below
 from etcdpilot.state.directory import LockedState
+from etcdpilot.state.journal import ABOUT_STATE, Journal
 from etcdpilot.state.lock import user
 from etcdpilot.state.restores import under_way
-from etcdpilot.state.step_journal import ABOUT_STATE, Journal
 from etcdpilot.workflows.backup.present_data import (
     PresentSide,
     present_side,

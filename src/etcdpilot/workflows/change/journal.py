@@ -5,7 +5,7 @@ from pathlib import Path
 from msgspec import Struct
 
 from etcdpilot.state.directory import StateFolder
-from etcdpilot.state.step_journal import JournalEntry, entries
+from etcdpilot.state.journal import JournalEntry, entries
 
 
 class ClusterHistory(Struct, frozen=True):

@@ -50,7 +50,7 @@ if TYPE_CHECKING:
     from etcdpilot.model.spec.cluster import ClusterSpec
     from etcdpilot.model.spec.files import FileToWrite
     from etcdpilot.model.state.recorded_state import RecordedState
-    from etcdpilot.state.step_journal import Journal
+    from etcdpilot.state.journal import Journal
 
 type SnapshotSaver = Callable[[ClusterContext], Awaitable[Saved | None]]
 

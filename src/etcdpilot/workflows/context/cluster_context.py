@@ -43,7 +43,7 @@ if TYPE_CHECKING:
     from etcdpilot.model.plans.plans import Plan
     from etcdpilot.model.state.observation import Observation
     from etcdpilot.model.steps.steps import Step
-    from etcdpilot.state.step_journal import Journal
+    from etcdpilot.state.journal import Journal
 
 
 # these warnings about a release are shown only when members are created with it
@@ -365,8 +365,8 @@ async def with_addresses_read(
 def journal_of(context: LockedContext, *, is_automatic: bool) -> Journal:
     import secrets  # and in the functions that need it: `status` does not
 
+    from etcdpilot.state.journal import UPKEEP, Journal
     from etcdpilot.state.lock import user
-    from etcdpilot.state.step_journal import UPKEEP, Journal
 
     by = context.state.places.author(UPKEEP if is_automatic else user())
     return Journal(context.state, run=context.repair_id or secrets.token_hex(4), by=by)

@@ -42,7 +42,7 @@ from etcdpilot.observing.starts.kept_layout import (
     time_in_name,
 )
 from etcdpilot.state.directory import StateFolder
-from etcdpilot.state.step_journal import entries
+from etcdpilot.state.journal import entries
 from etcdpilot.workflows.context.backup_stores import keyring_of
 from etcdpilot.workflows.context.copy_sites import CopySite, impatient_shell, sites_of
 from etcdpilot.workflows.context.inventory import Inventory

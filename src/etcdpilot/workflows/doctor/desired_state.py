@@ -28,9 +28,9 @@ from etcdpilot.planning.checks.file_differences import lasting_lines, setting_li
 from etcdpilot.planning.checks.stopped import stopped_members
 from etcdpilot.planning.commands.open_operations import operation_refusals
 from etcdpilot.rendering.process_options import options_in_force
+from etcdpilot.state.journal import unfinished_step
 from etcdpilot.state.restores import last_restore
 from etcdpilot.state.runs import runs, stopped_by_down
-from etcdpilot.state.step_journal import unfinished_step
 from etcdpilot.workflows.change.lost_hosts import notice_returns
 from etcdpilot.workflows.change.planning_input import with_doubtful_data, with_users_observed
 from etcdpilot.workflows.change.revocation_records import with_whole_list

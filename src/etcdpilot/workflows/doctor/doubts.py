@@ -36,8 +36,8 @@ from etcdpilot.model.reports.evidence import (
 )
 from etcdpilot.model.spec.pods import CLUSTER_LABEL, DATA_LABEL, ClaimState
 from etcdpilot.rendering.pods import pods_of
+from etcdpilot.state.journal import unfinished_step
 from etcdpilot.state.records import DETACHED, OLDER_DATA
-from etcdpilot.state.step_journal import unfinished_step
 from etcdpilot.workflows.change.failed_starts import locate_member, look_for_signs
 from etcdpilot.workflows.change.returned_members import HOST_SECONDS
 from etcdpilot.workflows.doctor.record_probes import is_being_replaced

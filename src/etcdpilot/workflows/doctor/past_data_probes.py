@@ -23,9 +23,9 @@ from etcdpilot.model.knowledge import Known
 from etcdpilot.model.reports.past_data_signs import DataStart, PastData
 from etcdpilot.model.spec.backups import BackupComparison
 from etcdpilot.state.directory import StateFolder
+from etcdpilot.state.journal import entries
 from etcdpilot.state.last_backup import accept_marks, note_marks
 from etcdpilot.state.records import DETACHED, MANUAL_MOUNTS, OLDER_DATA
-from etcdpilot.state.step_journal import entries
 from etcdpilot.workflows.context.dry_run import IS_DRY_RUN
 from etcdpilot.workflows.doctor.look import Look, external_state
 from etcdpilot.workflows.doctor.reached_members import ReachedMember, reached_members

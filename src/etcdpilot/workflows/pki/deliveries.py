@@ -24,8 +24,8 @@ from etcdpilot.state.issued_certificates import (
     note_clients,
     place_of,
 )
+from etcdpilot.state.journal import Journal
 from etcdpilot.state.lock import locked, user
-from etcdpilot.state.step_journal import Journal
 from etcdpilot.state.upkeep_notes import TASKS, end_problems
 from etcdpilot.workflows.change.state_in_backups import renew_state_copy
 from etcdpilot.workflows.context.cluster import Cluster

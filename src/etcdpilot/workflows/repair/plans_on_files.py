@@ -18,10 +18,10 @@ from etcdpilot.observing.clock import Clock, SystemClock
 from etcdpilot.planning.checks.copies import affected_members, clearance_refusal
 from etcdpilot.state.directory import LockedState
 from etcdpilot.state.given_up import close_given_up
+from etcdpilot.state.journal import Journal
 from etcdpilot.state.lock import user
 from etcdpilot.state.records import GIVEN_UP
 from etcdpilot.state.runs import RunRecord, recorded
-from etcdpilot.state.step_journal import Journal
 from etcdpilot.workflows.context.time_limit import TIME_LIMIT
 from etcdpilot.workflows.repair.dialog import RepairDialog
 from etcdpilot.workflows.repair.interface import RepairRun

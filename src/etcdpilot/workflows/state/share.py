@@ -19,6 +19,7 @@ from etcdpilot.model.spec.users import ROOT
 from etcdpilot.observing.clock import SystemClock
 from etcdpilot.state.directory import StateFolder
 from etcdpilot.state.export import exported_records
+from etcdpilot.state.journal import ABOUT_STATE, appended, line_of
 from etcdpilot.state.lock import this_process
 from etcdpilot.state.records import (
     AUTHORITIES,
@@ -38,7 +39,6 @@ from etcdpilot.state.shared_document import SharedDocument, records_in
 from etcdpilot.state.shared_problems import PULL, StateFault
 from etcdpilot.state.shared_store import RecordVault
 from etcdpilot.state.shelf import require_conditional_writes
-from etcdpilot.state.step_journal import ABOUT_STATE, appended, line_of
 from etcdpilot.state.store import RecordDirectory, keep_elsewhere
 from etcdpilot.state.upkeep_notes import ACCEPTED, HISTORY, NOTICES, PROPOSALS, TASKS
 from etcdpilot.state.user_passwords import password_record

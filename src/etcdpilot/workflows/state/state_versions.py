@@ -11,12 +11,12 @@ from etcdpilot.model.store_errors import WriteConflict
 from etcdpilot.observing.clock import SystemClock
 from etcdpilot.state.directory import StateFolder
 from etcdpilot.state.export import is_exported
+from etcdpilot.state.journal import ABOUT_STATE, Journal
 from etcdpilot.state.lock import locked, this_process, user
 from etcdpilot.state.record_types import file_record
 from etcdpilot.state.records import NEVER_REVERTED
 from etcdpilot.state.shared_document import SharedDocument, records_in
 from etcdpilot.state.shared_problems import StateFault
-from etcdpilot.state.step_journal import ABOUT_STATE, Journal
 from etcdpilot.state.vault import Vault, VaultSight, name_of
 from etcdpilot.workflows.context.cluster import Cluster
 from etcdpilot.workflows.state.share import shared_records, with_entry

@@ -7,7 +7,7 @@ import sys
 from pathlib import Path
 
 if sys.orig_argv[-1] == "etcdpilot.features.operator.workers":
-    from etcdpilot.state.step_journal import Journal
+    from etcdpilot.state.journal import Journal
 
     supervisor, write, moments = os.getppid(), Journal.write, Path(os.environ["MOMENTS"])
 
