@@ -24,6 +24,7 @@ PATIENCE = 60.0
 ONLY_LOOPBACK = "--host-resolver-rules=MAP * ~NOTFOUND, EXCLUDE 127.0.0.1, EXCLUDE localhost"
 OVERFLOWING = """[document.documentElement, ...document.querySelectorAll(".table, .charts")]
     .filter((each) => each.scrollWidth > each.clientWidth).map((each) => each.className)"""
+NEXT_FRAME = "new Promise((done) => requestAnimationFrame(() => requestAnimationFrame(done)))"
 TOPS = """[...document.querySelectorAll("main [data-part]")]
     .map((each) => [each.dataset.part, each.getBoundingClientRect().top])"""
 
@@ -116,10 +117,8 @@ def chromium_at(server: Server) -> Iterator[Any]:
     if program is None:
         pytest.skip("no Chromium on this machine; lab/bin/prepare installs it")
     with playwright.sync_playwright() as driver:
-        # An emulated GPU and a turning sign would keep a processor busy.
-        options = [ONLY_LOOPBACK, "--disable-gpu", "--disable-software-rasterizer"]
-        started = driver.chromium.launch(executable_path=program, args=options)
-        found = started.new_page(viewport={"width": 1440, "height": 900}, reduced_motion="reduce")
+        started = driver.chromium.launch(executable_path=program, args=[ONLY_LOOPBACK])
+        found = started.new_page(viewport={"width": 1440, "height": 900})
         found.set_default_timeout(PATIENCE * 1000)
         playwright.expect.set_options(timeout=PATIENCE * 1000)
         problems: list[str] = []
@@ -137,7 +136,8 @@ def expect_no_overflow(page: Any) -> dict[str, float]:
     """Check the width of a phone, and return where each part of the page begins there."""
     page.set_viewport_size({"width": 390, "height": 844})
     try:
-        assert page.evaluate(OVERFLOWING) == []
+        page.evaluate(NEXT_FRAME)  # until then, parts may have the layout of the former width
+        assert not (too_wide := page.evaluate(OVERFLOWING)), too_wide
         return dict(page.evaluate(TOPS))
     finally:
         page.set_viewport_size({"width": 1440, "height": 900})
