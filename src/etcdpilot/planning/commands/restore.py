@@ -67,6 +67,7 @@ def restore_plan(before: PlanningInput, restore: Restore, *, in_repair: bool = F
         before.recorded,
         before.now,
         before.files,
+        looked_at=before.looked_at,
         restore=restore,
         is_part_of_repair=in_repair,
     )
