@@ -16,7 +16,7 @@ import pytest
 from lab.hosts import Lab
 from lab.hosts.installations.own_cluster import Site, pid
 from lab.hosts.site import CRASH_INJECTION
-from lab.support.extent import LONG, only_long
+from lab.support.extent import LONG
 from lab.support.waits import until
 
 # For two applies and two changes, which take 20 s on a machine without other load.
@@ -86,7 +86,6 @@ def test_a_suspended_controller_changes_nothing_after_another_one_took_over(
     assert "If its result is missing afterwards, run it again." in told, told
 
 
-@only_long
 def test_a_command_stops_working_on_a_removed_host_after_another_controller_took_over(
     site: Site, tmp_path: Path
 ) -> None:

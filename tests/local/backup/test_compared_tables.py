@@ -8,7 +8,6 @@ import pytest
 
 from etcdpilot.testing.local_cluster import LocalCluster
 from lab.support.etcd_versions import usual_etcd
-from lab.support.extent import only_long
 from lab.support.local.commands import Folder
 
 pytestmark = [pytest.mark.local, pytest.mark.timeout(600)]
@@ -62,7 +61,6 @@ def test_no_member_joins_beside_a_voter_with_another_role_until_it_is_repaired(c
     assert permitted_keys(cluster) == [RIGHT] * 3
 
 
-@only_long
 def test_a_recovery_asks_which_of_two_survivors_has_the_right_role(cluster):
     cluster.stop()
     damage_role(cluster, "etcd-0")

@@ -269,7 +269,6 @@ def test_a_recovery_is_refused_if_its_salvage_drops_a_key(cluster: Restoring) ->
     assert "'/app/001'" in ended.stdout and "has every write" not in ended.stdout
 
 
-@only_long
 def test_damaged_members_do_not_count_as_a_majority_that_has_its_data(cluster: Restoring) -> None:
     """One has a damaged page, one has no WAL, and the WAL of the third is damaged at its start."""
     filled(cluster, 3)
@@ -367,8 +366,7 @@ def test_the_database_of_one_member_and_the_wal_of_another_give_all_keys(
     assert recovered(cluster) == 2 * KEYS
 
 
-@pytest.mark.parametrize("verb", ["quorum", "data"])
-@only_long
+@pytest.mark.parametrize("verb", ["quorum", *(["data"] if LONG else [])])
 def test_the_only_member_with_a_damaged_wal_is_recovered(cluster: Restoring, verb: str) -> None:
     filled(cluster, 1)
     log = wal_of(member_of(cluster))
