@@ -48,18 +48,38 @@ def client_urls(inputs: PlanningInput) -> set[str]:
     return {url for entry in inputs.entries.values() for url in entry.client_urls}
 
 
+def urls_of_rejoining(inputs: PlanningInput) -> set[str]:
+    """Return the client URLs of the members that come back at the address that they had.
+
+    The member list has none of a member between its removal and its start. But the markers of the
+    other hosts still name one.
+    """
+    noted: set[str] = set()
+    for name, host in inputs.observed.reachable.items():
+        if name in inputs.observed.membership.voters and isinstance(host.marker, Known):
+            noted.update(host.marker.value.peer_endpoints)
+    urls: set[str] = set()
+    for member in inputs.wanted.members:
+        entry = inputs.entries.get(member.name)
+        if not (entry and entry.client_urls) and noted.intersection(member.advertise_client_urls):
+            urls.update(member.advertise_client_urls)
+    return urls
+
+
 def changes_client_urls(inputs: PlanningInput, steps: tuple[Step, ...]) -> bool:
     """Tell whether clients need other URLs after these steps.
 
     Behind a load balancer, only a change of the scheme counts. It is false without steps, or if no
     member answers.
     """
-    known = client_urls(inputs)
+    if not (steps and client_urls(inputs)):
+        return False
+    known = client_urls(inputs) | urls_of_rejoining(inputs)
     wanted = {url for member in inputs.wanted.members for url in member.advertise_client_urls}
     if inputs.wanted.abilities.balances_clients:  # their address stays, so only the scheme counts
         known = {url.partition(":")[0] for url in known}
         wanted = {url.partition(":")[0] for url in wanted}
-    return bool(steps and known) and known != wanted
+    return known != wanted
 
 
 def client_warnings(inputs: PlanningInput, steps: tuple[Step, ...]) -> Iterator[Advice]:
@@ -69,7 +89,7 @@ def client_warnings(inputs: PlanningInput, steps: tuple[Step, ...]) -> Iterator[
         yield f"The client URLs change. Clients{others} need the new ones: " + Command("env")
     if inputs.wanted.abilities.balances_clients:  # no client reaches a learner
         return
-    known = client_urls(inputs)
+    known = client_urls(inputs) | urls_of_rejoining(inputs)
     for step in steps:
         if not isinstance(step, StartLearner):
             continue
