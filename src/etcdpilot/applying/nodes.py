@@ -66,10 +66,16 @@ class ControlPlanes:
     async def run(self, doing: str, script: str) -> list[bytes]:
         return await gather_all(*(shell(doing, script) for shell in self.shells.values()))
 
-    async def wait(self, clock: Clock, show_wait: Callable[[str], None] = lambda _: None) -> None:
-        """Wait until the API server on each node is ready, or raise HostFailed."""
+    async def wait(self, clock: Clock, show_wait: Callable[[str], None] = lambda _: None) -> str:
+        """Wait until the API server on each node is ready, or raise HostFailed.
+
+        One that cannot be asked only has to run. Return a sentence that names those, or "".
+        """
         deadline = clock.monotonic() + READY_SECONDS
         while problems := await self.problems():
+            if set(problems.values()) == {static_pods.NO_CLIENT}:
+                what = f"Not checked: whether kube-apiserver is ready on {listed(tuple(problems))}"
+                return f"{what}: {static_pods.NO_CLIENT}."
             names, whys = tuple(problems), [f"{name}: {why}" for name, why in problems.items()]
             if clock.monotonic() > deadline:
                 raise HostFailed(
@@ -83,6 +89,7 @@ class ControlPlanes:
                 )
             show_wait(f"waiting for kube-apiserver — {'; '.join(whys)}")
             await clock.sleep(PAUSE_SECONDS)
+        return ""
 
     async def problems(self) -> dict[str, str]:
         """Say for each API server that is not ready why."""
@@ -122,7 +129,8 @@ async def start_control_plane(step: StartControlPlane, context: StepContext) -> 
         )
     control_planes = control_planes_of(step.members, context)
     await control_planes.start()
-    await control_planes.wait(context.clock, context.show_wait)
+    if unchecked := await control_planes.wait(context.clock, context.show_wait):
+        context.problems.append(unchecked)
     if restore is not None and context.is_proven:
         complete(restore, context)
 

@@ -95,6 +95,7 @@ sync -- "$manifests" || exit
 """
 )
 
+NO_CLIENT = "it runs, but its node has no kubectl, curl or openssl to ask it"
 # Prints why the API server of this node is not ready. One that rejects admin.conf counts as ready,
 # unless it has just started: it forbids everything until it has read the roles.
 API_PROBLEM = (
@@ -106,8 +107,13 @@ own=$(sed -n 's/.*kube-apiserver.advertise-address.endpoint: *//p' "$manifests/k
 if command -v kubectl >/dev/null; then
     said=$(kubectl --kubeconfig /etc/kubernetes/admin.conf ${own:+--server "https://$own"} --request-timeout 5s \
         get --raw /readyz 2>&1)
-else
+elif command -v curl >/dev/null; then
     said=$(curl -sSk -m 5 "https://${own:-127.0.0.1:6443}/readyz" 2>&1)
+elif command -v openssl >/dev/null; then
+    said=$(printf 'GET /readyz HTTP/1.0\r\n\r\n' |
+        timeout 5 openssl s_client -quiet -connect "${own:-127.0.0.1:6443}" 2>/dev/null | sed '1,/^\r*$/d')
+else
+    said='@NO_CLIENT@'
 fi
 case $said in
 ok | *Unauthorized* | *'must be logged in'*) ;;
@@ -119,7 +125,7 @@ ok | *Unauthorized* | *'must be logged in'*) ;;
 *'[-]'*) printf 'its check %s fails\n' "$(printf %s "$said" | grep -o '\[-\][^ ]*' | head -n 1 | cut -c 4-)" ;;
 *) printf '%s\n' "${said:-it does not answer}" | tail -n 1 ;;
 esac
-"""
+""".replace("@NO_CLIENT@", NO_CLIENT)
 )
 
 # $1 the directory of certificates, $2 `offline` if no API server can answer; then kubeadm's names.

@@ -310,9 +310,9 @@ class ServiceMembers(ForeignMembers):
         nodes = [x for x in self.founders if any(target.is_for(x) for target in targets)]
         if nodes and self.picture.can_have_quorum and not run.dry_run:
             run.user.tell("waiting for kube-apiserver", "… ")
-            await ControlPlanes.beside((member.name, member) for member in nodes).wait(
-                SystemClock()
-            )
+            control_planes = ControlPlanes.beside((member.name, member) for member in nodes)
+            if unchecked := await control_planes.wait(SystemClock()):
+                run.user.tell(unchecked)
 
     async def site_for(self, run: RepairRun) -> RebuildSite:
         """Describe these services for a rebuild, and announce removals of `force-new-cluster`."""

@@ -63,7 +63,7 @@ def node(tmp_path, monkeypatch):
     monkeypatch.setattr(ControlPlanes, "names", ("old",))
     monkeypatch.setattr(ControlPlanes, "stop", lambda _: note("stop"))
     monkeypatch.setattr(ControlPlanes, "start", lambda _: note("start"))
-    monkeypatch.setattr(ControlPlanes, "wait", AsyncMock())
+    monkeypatch.setattr(ControlPlanes, "wait", AsyncMock(return_value=""))
     monkeypatch.setattr(clients, "wait_for_new_cluster", AsyncMock())
     return site
 
