@@ -159,14 +159,56 @@ def test_a_restore_that_is_called_off_is_not_called_verified(user):
     assert "Nothing was restored" in typed(user, "restore --yes", 3) and has_key(user)
 
 
-def test_a_restore_that_was_stopped_during_its_check_is_not_made_twice(user):
+def stop_in_check(user):
     with mock.patch.object(restore_in_place, "prove", side_effect=KeyboardInterrupt):
         typed(user, "restore before.db --yes", 130)
+
+
+def test_a_restore_that_was_stopped_during_its_check_is_not_made_twice(user):
+    stop_in_check(user)
     assert user.type(f"kv put {KEY.decode()} 2").code == 0
 
     assert "restored and verified" in typed(user, "restore before.db --yes") and has_key(user)
     typed(user, "restore before.db --yes")
     assert not has_key(user)
+
+
+@pytest.mark.parametrize("is_interrupted", [False, True])
+def test_a_member_with_other_keys_than_the_snapshot_fails_the_restore(user, is_interrupted):
+    if is_interrupted:
+        stop_in_check(user)
+    with mock.patch.object(api, "hash_of", return_value=7):  # the members agree with each other
+        screen = typed(user, "restore before.db --yes", 6)
+    assert "keys of the restored members differ" in screen and "and verified" not in screen
+
+
+def test_a_restore_is_not_called_verified_after_a_compaction(user):
+    stop_in_check(user)
+    for value in "12":
+        assert user.type(f"kv put {KEY.decode()} {value}").code == 0
+    leader = user.world.leader
+    leader.data.store = leader.store.next(compacted=leader.store.revision)
+    user.world.settle()
+
+    screen = typed(user, "restore before.db --yes")
+
+    assert "gave no hash" in screen and "and verified" not in screen
+
+
+def test_the_leader_of_a_large_database_hands_over_before_it_hashes(user):
+    hashing, hash_kv, status = [], api.EtcdApi.hash_kv, api.EtcdApi.status
+    large = dict.fromkeys(("db_size", "db_size_in_use"), 64 << 20)
+
+    def noting(calls, request):
+        hashing.append(calls.process is user.world.leader)
+        return hash_kv(calls, request)
+
+    with (
+        mock.patch.object(api.EtcdApi, "status", lambda *call: status(*call) | large),
+        mock.patch.object(api.EtcdApi, "hash_kv", noting),
+    ):
+        assert "restored and verified" in typed(user, "restore before.db --yes")
+    assert hashing == [False] * 3
 
 
 def test_the_offer_of_a_kept_copy_selects_the_same_hosts(user):

@@ -4,7 +4,7 @@ A restore is recorded as begun just before its first stop, and as started just b
 start. So no record ever says less than has happened.
 """
 
-from collections.abc import Iterable, Mapping
+from collections.abc import Iterable
 from contextlib import nullcontext, suppress
 from copy import replace
 
@@ -28,19 +28,17 @@ from etcdpilot.applying.old_members import (
     with_old_data,
 )
 from etcdpilot.applying.restored_auth import require_enabled
+from etcdpilot.applying.restored_keys import PATIENCE, RestoredKeys
 from etcdpilot.applying.services import leaders, start, stop_leader_last
 from etcdpilot.applying.users import record_restored_logins
 from etcdpilot.applying.v2_data import keep_v2_keys
 from etcdpilot.applying.waits import answers
-from etcdpilot.backups.member_comparison import hash_of_member
 from etcdpilot.etcd.errors import Compacted
 from etcdpilot.hosts.concurrency import gather_all
 from etcdpilot.hosts.data_directory.deleted_files import keep_open_files
-from etcdpilot.libs.snapshot.values import KeysHash
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import PLAN_AGAIN, ClusterFailed, HostFailed, Refused, StalePlanError
 from etcdpilot.model.etcd.answers import AlarmType
-from etcdpilot.model.etcd.comparison import is_quick_to_hash
 from etcdpilot.model.etcd.database_files import may_delay_commits
 from etcdpilot.model.etcd.space import seconds_for
 from etcdpilot.model.knowledge import Unknown
@@ -70,8 +68,6 @@ from etcdpilot.state.restores import (
     note_revision,
     under_way,
 )
-
-PATIENCE = 60.0  # for a hash, a compaction or a defragmentation of a small database
 
 
 def recorded_restore(context: StepContext) -> Restore:
@@ -289,14 +285,17 @@ async def prove_restored(step: ProveRestored, context: StepContext) -> None:
     """
     restore = recorded_restore(context)
     note_restore(context.state, restore.moved_on())
-    hashes: dict[str, KeysHash | None] = {}
-    expected = restore.source.keys_hash
+    source, uncompared = restore.source, step.members
+    expected = source.keys_hash
     if expected is not None:
         context.show_wait("comparing the hash of the keys on every member with the snapshot")
-        hashes = await hashes_of_members(step.members, expected, restore, context)
-        require_keys(hashes, expected, restore)
+        keys = RestoredKeys(source.name, expected, context.connection, context.clock)
+        uncompared = await keys.compare(
+            step.members,
+            lambda name: hand_over_first(name, context),
+            lambda name: answers((name,), context),
+        )
     await clear_alarms(restore, context)
-    uncompared = tuple(name for name in step.members if not hashes.get(name))
     if expected is not None and uncompared != restore.uncompared:  # without keys, it has no hash
         restore = replace(restore, uncompared=uncompared)
         note_restore(context.state, restore.moved_on())
@@ -320,76 +319,6 @@ def complete(restore: Restore, context: StepContext) -> None:
     delete_copies(context.state)
 
 
-async def hashes_of_members(
-    members: tuple[str, ...], expected: KeysHash, restore: Restore, context: StepContext
-) -> dict[str, KeysHash | None]:
-    """Return each member's hash of its keys at the expected revision, or None where it has none.
-
-    Clients may be back already, and a member commits nothing while it hashes. So this asks one
-    member at a time, and the leader of a large database hands over first.
-    """
-    observed = await ask(context.connection)
-    leading = frozenset(leaders(observed))
-    is_small = all(map(is_quick_to_hash, observed.answers.values()))
-    hashes = {}
-    for name in sorted(members, key=lambda each: each in leading):
-        if not is_small:
-            await hand_over_first(name, context)
-        hashes[name] = await comparable_hash(name, expected, restore, context)
-        if not is_small:
-            await answers((name,), context)
-    return hashes
-
-
-def require_keys(
-    hashes: Mapping[str, KeysHash | None], expected: KeysHash, restore: Restore
-) -> None:
-    """Raise ClusterFailed if a member's hash of its keys differs from that of the snapshot.
-
-    After a compaction a member has no such hash, and only the check of health compares the members.
-    """
-    wrong = [
-        f"{name} has {actual.hash}"
-        for name, actual in hashes.items()
-        if actual and actual != expected
-    ]
-    if wrong:
-        raise ClusterFailed(
-            f"The keys of the restored members differ from {restore.source.name}.",
-            why=f"The keys in the snapshot have the hash {expected.hash} at revision {expected.revision}; {', '.join(wrong)}.",
-            remedy="The old data is still on the hosts. Restore another snapshot, and report this.",
-        )
-
-
-async def comparable_hash(
-    name: str, expected: KeysHash, restore: Restore, context: StepContext
-) -> KeysHash | None:
-    """Ask a member for the hash of its keys at the expected revision, until that is comparable.
-
-    It waits while the member has compacted less than the snapshot. Return None if it has compacted
-    more, if the request fails, or if the time runs out.
-    """
-    member = context.connection.client().at(context.connection.endpoints[name])
-    began, seconds = context.clock.monotonic(), patience_for(restore)
-    while True:
-        try:
-            actual = await hash_of_member(member, expected.revision, seconds)
-        except ClusterFailed:
-            return None
-        if actual.comparable_with(expected):
-            return actual
-        # A restored member compacts its data after its start. Before that, the hash differs.
-        behind = actual.compact_revision < expected.compact_revision
-        if not behind or context.clock.monotonic() - began > seconds:
-            return None
-        await context.clock.sleep(0.1)
-
-
-def patience_for(restore: Restore) -> float:
-    """Return the seconds that a hash, a compaction or a defragmentation of this data may take."""
-    return PATIENCE + seconds_for(restore.source.size)
-
-
 async def clear_alarms(restore: Restore, context: StepContext) -> None:
     """Disarm the alarms that came with the snapshot, after compacting and defragmenting.
 
@@ -404,7 +333,7 @@ async def clear_alarms(restore: Restore, context: StepContext) -> None:
     leading = frozenset(leaders(observed))
     context.show_wait("compacting, because the snapshot contains alarms")
     revision = max(status.revision for status in observed.answers.values())
-    seconds = patience_for(restore)
+    seconds = PATIENCE + seconds_for(restore.source.size)
     with suppress(Compacted):  # the restore has already marked this revision as compacted
         await client.kv.compact(revision, physical=True, timeout=seconds)
     for name in sorted(observed.answers, key=lambda each: (each in leading, each)):

@@ -195,4 +195,7 @@ def verdict_of(report: RepairReport) -> str:
         return "The data is replaced, but not verified. It must show {}.".format(
             *report.unverified.values()
         )
+    if report.uncompared:
+        what = "The cluster is restored, but not all of its data could be checked."
+        return f"{what} {report.uncompared}"
     return "The cluster is restored and verified."

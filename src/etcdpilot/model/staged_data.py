@@ -7,6 +7,7 @@ from typing import Self
 
 from msgspec import Struct
 
+from etcdpilot.libs.snapshot.values import KeysHash
 from etcdpilot.model.etcd.versions import Version
 from etcdpilot.model.reports.starts import ListedFile
 from etcdpilot.model.spec.cluster import Automatic, Source
@@ -19,18 +20,23 @@ class DataOrigin(Struct, frozen=True):
 
     name: str  # of the backup or the member; with `sha256`, a local file has its absolute path
     sha256: str = ""  # of the backup, if the data is exactly that
+    keys_hash: KeysHash | None = None  # that the members must show, after `restore` and `undo`
 
     def as_mark(self, first_word: str) -> str:
         name = self.name.encode(errors="surrogateescape")
-        return f"{first_word} {self.sha256} {name.hex()}"
+        words = [first_word, self.sha256, name.hex()]
+        if keys := self.keys_hash:
+            words += map(str, (keys.hash, keys.revision, keys.compact_revision))
+        return " ".join(words)
 
     @classmethod
     def in_mark(cls, mark: str) -> Self | None:
         """Return None if the mark is only a stamp, as those of earlier releases are."""
-        match = re.fullmatch(r"\S+ (\w*) ((?:[0-9a-f]{2})*)", mark)
+        match = re.fullmatch(r"\S+ (\w*) ((?:[0-9a-f]{2})*)((?: \d+){3})?", mark)
         if match is None:
             return None
-        return cls(bytes.fromhex(match[2]).decode(errors="surrogateescape"), match[1])
+        keys_hash = KeysHash(*map(int, match[3].split())) if match[3] else None
+        return cls(bytes.fromhex(match[2]).decode(errors="surrogateescape"), match[1], keys_hash)
 
 
 class NewMemberData(Struct, frozen=True):

@@ -327,15 +327,22 @@ def hash_after_restore(
 ) -> KeysHash | None:
     """Compute from the snapshot the hash of keys that a restored member will return, or None.
 
-    To bump the revision, a restore adds one empty record with the new revision, and marks that
-    revision as compacted. So the restored member keeps only the newest record of each live key, and
-    the empty one. If not `by_etcd`, the release is so old that the compaction must end before it.
+    If not `by_etcd`, the release is so old that the compaction must end before the new revision.
     """
     if not bump:
         return hash_of_keys(database)
     newest = newest_record(database)
     if not newest:
         return None
-    name = REVISION.pack(newest + bump, b"_", 0)
-    compacted = newest + bump if by_etcd else newest + bump - 1
-    return KeysHash(extend(live.hash_in(database), name), newest + bump, compacted)
+    revision = newest + bump
+    return hash_at(database, live, revision, revision if by_etcd else revision - 1)
+
+
+def hash_at(database: BoltFile, live: LiveRecords, revision: int, compacted: int) -> KeysHash:
+    """Compute the hash of keys of a member whose restore has raised the snapshot to `revision`.
+
+    A restore adds one empty record with that revision, and marks the earlier ones as compacted. So
+    the member keeps only the newest record of each live key, and the empty one.
+    """
+    name = REVISION.pack(revision, b"_", 0)
+    return KeysHash(extend(live.hash_in(database), name), revision, compacted)

@@ -153,6 +153,7 @@ def report_document(report: RepairReport) -> dict[str, Any]:
         "changes": report.changes,
         "kept": [{"place": place or None, "path": path} for place, path in report.kept],
         "unverified": [{"member": name, **asdict(x)} for name, x in report.unverified.items()],
+        "uncompared": report.uncompared or None,
         "unapplied": [asdict(each) for each in report.edits],
         "unfinished": [remedy_fields(each, selection()) for each in report.unfinished],
         "afterwards": [

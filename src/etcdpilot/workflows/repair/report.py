@@ -54,7 +54,7 @@ class RepairReport:
     backup: str | None = None
     backup_failure: str = ""  # why the last attempt to take it has failed
     cluster_file: str | None = None  # that an earlier release has written for an adoption
-    uncompared: str = ""  # why the members' keys were not compared in the last diagnosis
+    uncompared: str = ""  # why the last diagnosis, or the proof of a restore, compared no keys
     is_rebuilt_in_place: bool = False
     has_finished_other_rebuild: bool = False  # an interrupted one, from other data than --backup
     has_called_off_rebuild: bool = False  # an interrupted one

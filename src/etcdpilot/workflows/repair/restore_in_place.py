@@ -6,9 +6,13 @@ say, and nothing else is repaired on the way.
 
 import asyncio
 import time
+from contextlib import AsyncExitStack, suppress
 from copy import replace
+from functools import partial
 
+from etcdpilot.applying.restored_keys import PATIENCE, RestoredKeys
 from etcdpilot.diagnosing.cluster_state import statuses_of
+from etcdpilot.etcd.cluster_connection import ClusterConnection
 from etcdpilot.libs.identifiers import as_hex
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.code_names import NO_LOGIN, OPTION_NOT_HONOURED
@@ -20,8 +24,11 @@ from etcdpilot.model.reports.diagnosis import Diagnosis
 from etcdpilot.model.sentences import listed
 from etcdpilot.model.staged_data import DataOrigin
 from etcdpilot.model.state.rebuild_record import WrittenCluster
+from etcdpilot.observing.clock import SystemClock
+from etcdpilot.observing.members.member_status import ask
 from etcdpilot.planning.repair.faults import INTERRUPTED
 from etcdpilot.workflows.context.cluster import Cluster
+from etcdpilot.workflows.context.external import open_members
 from etcdpilot.workflows.doctor.diagnose import diagnose
 from etcdpilot.workflows.repair.foreign.chart_pods import ChartMembers
 from etcdpilot.workflows.repair.foreign.foreign_members import ForeignMembers, is_ours
@@ -60,6 +67,7 @@ def restore_in_place(run: RepairRun) -> None:
                 remedy=Remedy(BEGIN_AGAIN, "To keep that data, start the other members:", REPAIR),
                 code="REF-011",
             )
+        run.report.uncompared = ""  # of another rebuild, which had to be finished first
         unproven = prove(run)
         if repair is None or run.dry_run or not run.restores:
             if unproven:
@@ -205,7 +213,7 @@ def needs_cluster_file(cluster: Cluster, run: RepairRun) -> SpecError:
 
 
 def prove(run: RepairRun) -> tuple[str, ...]:
-    """Wait until the members with new data serve it, and raise ClusterFailed if they do not.
+    """Wait until the members with new data serve its keys, and raise ClusterFailed if not.
 
     The cluster is found anew each time: restarted pods and containers have other addresses. If it
     asks for a login that we lack, return the members that could not be checked.
@@ -215,11 +223,14 @@ def prove(run: RepairRun) -> tuple[str, ...]:
     while members:
         with run.user.select(None) as cluster:
             diagnosis = asyncio.run(diagnosis_of(cluster))
-        report.verify(diagnosis.evidence, is_last=False)
-        statuses = statuses_of(diagnosis.evidence)
-        waiting = tuple(sorted(x for x in members if x not in statuses or not statuses[x].leader))
+            report.verify(diagnosis.evidence, is_last=False)
+            leading = {name for name, x in statuses_of(diagnosis.evidence).items() if x.leader}
+            waiting = tuple(sorted(members - leading))
+            if not waiting:
+                asyncio.run(compare_keys(cluster, tuple(sorted(members)), run))
+                break
         seconds = time.monotonic() - began
-        if not waiting or (lacks_login(diagnosis) and seconds > LOGIN_SECONDS):
+        if lacks_login(diagnosis) and seconds > LOGIN_SECONDS:
             return waiting
         if seconds > START_SECONDS:
             raise ClusterFailed(
@@ -230,6 +241,45 @@ def prove(run: RepairRun) -> tuple[str, ...]:
         pause = min(2 * pause, LONGEST_PAUSE)
         asyncio.run(asyncio.sleep(pause))
     return ()
+
+
+async def compare_keys(cluster: Cluster, members: tuple[str, ...], run: RepairRun) -> None:
+    """Raise ClusterFailed if a member has other keys than the snapshot. Note who cannot tell."""
+    origin = DataOrigin.in_mark(run.report.restored_id)
+    if not (origin and origin.keys_hash):
+        what = "The interrupted command has noted no hash of the restored keys."
+        run.report.uncompared = f"{what} So they were not compared with the snapshot."
+        return
+    async with AsyncExitStack() as stack:
+        try:
+            _, connection = await stack.enter_async_context(open_members(cluster.config))
+        except ClusterFailed as error:
+            run.report.uncompared = f"The keys were not compared with the snapshot. {error.summary}"
+            return
+        keys = RestoredKeys(origin.name, origin.keys_hash, connection, SystemClock())
+        pauses = partial(hand_over, connection), partial(catch_up, connection)
+        if uncompared := await keys.compare(members, *pauses):
+            run.report.uncompared = (
+                f"{listed(uncompared)} gave no hash of the restored revision, as after a compaction. "
+                "So the keys there were not compared with the snapshot."
+            )
+
+
+async def hand_over(connection: ClusterConnection, name: str) -> None:
+    """If this member leads, let the most advanced other one do that. It only spares the clients."""
+    statuses = dict((await ask(connection)).answers)
+    own = statuses.pop(name, None)
+    if own and own.is_leader and statuses:
+        successor = max(statuses.values(), key=lambda each: each.raft_applied_index)
+        with suppress(ClusterFailed):
+            leader = connection.client().at(connection.endpoints[name])
+            await leader.maintenance.move_leader(successor.member_id)
+
+
+async def catch_up(connection: ClusterConnection, name: str) -> None:
+    """Wait until this member has applied the writes that it has missed while it hashed."""
+    with suppress(ClusterFailed):
+        await connection.client().at(connection.endpoints[name]).kv.get(b"/", timeout=PATIENCE)
 
 
 def not_verified(members: tuple[str, ...], run: RepairRun) -> ClusterFailed:

@@ -15,6 +15,10 @@ from etcdpilot.hosts.data_directory.member_data import (
 )
 from etcdpilot.hosts.scripts.file_stamps import are_same
 from etcdpilot.libs.salvage.new_member import write_raised_snapshot
+from etcdpilot.libs.snapshot.bbolt import BoltFile
+from etcdpilot.libs.snapshot.live_records import LiveRecords
+from etcdpilot.libs.snapshot.mvcc import key_bucket
+from etcdpilot.libs.snapshot.values import KeysHash
 from etcdpilot.model.advice import Command
 from etcdpilot.model.errors import EtcdpilotError, HostFailed, Refused
 from etcdpilot.model.etcd.revisions import BUMP
@@ -27,6 +31,7 @@ from etcdpilot.model.staged_data import DataOrigin, NewMemberData, SwapState
 from etcdpilot.model.state.installed import LogSource
 from etcdpilot.model.state.rebuild_record import RebuildRecord
 from etcdpilot.model.state.restore_record import RestoreSource, identity_of
+from etcdpilot.observing.restore_source import hash_at
 from etcdpilot.observing.starts.failed_starts import examine
 from etcdpilot.planning.commands.rebuild import States, unfinished_stamp
 from etcdpilot.workflows.change.failed_starts import locate_member
@@ -57,6 +62,15 @@ class NewCluster:
         self.database.unlink(missing_ok=True)
         with writing(self.database):
             write_raised_snapshot(self.snapshot, self.database, self.revision, with_checksum=False)
+
+    def keys_hash(self) -> KeysHash:
+        """Compute the hash of keys that its members must show, from the snapshot itself."""
+        live = LiveRecords(b"", ())
+        with BoltFile.open(self.snapshot) as database:
+            for leaf in database.leaves(key_bucket(database)):
+                live.add(leaf)
+            live.finish()
+            return hash_at(database, live, self.revision, self.revision - 1)
 
     def stands_for(self, later: NewCluster) -> bool:
         """Tell whether this cluster is as good as one that was chosen from a later reading.

@@ -127,8 +127,9 @@ async def rebuild_anew(seen: RebuildInput, steps: RebuildSteps, executor: FileEx
 def note_until_proof(run: RepairRun, staged: States) -> None:
     """Note what a restore has written. Until its summary, the same command only proves that."""
     swap = next(iter(staged.values()))
-    if run.verb != "repair" and swap.written and (origin := DataOrigin.in_mark(swap.mark)):
-        run.report.note_restore(origin.as_mark(swap.written.cluster_id))
+    if run.verb != "repair" and swap.written:
+        origin = DataOrigin.in_mark(swap.mark)
+        run.report.note_restore(origin.as_mark(swap.written.cluster_id) if origin else "")
 
 
 async def refuse_other_choice(run: RepairRun, state: LockedState, staged: States) -> None:

@@ -3,6 +3,7 @@
 `planning/commands/replace_data.py` has their order.
 """
 
+import asyncio
 import secrets
 from collections.abc import Collection
 from contextlib import AsyncExitStack, suppress
@@ -85,7 +86,8 @@ class RebuildSteps:
             case StartControlPlane():  # no API server may write before the new data has shown
                 await clients.wait_for_new_cluster(site, self.run.report.unverified)
                 await site.control_planes.start()
-                await site.control_planes.wait(SystemClock())
+                if unchecked := await site.control_planes.wait(SystemClock()):
+                    self.run.user.tell(unchecked)
             case CancelRestore():
                 await files.clear(site.members, self.staged)
                 for name in site.control_planes.names:  # no other repair moves a manifest back
@@ -130,6 +132,8 @@ class RebuildSteps:
         preparation.left_out.begin()  # the timeout of a host that is off passes meanwhile
         states = self.at_stop or self.before
         origin, disks = self.origin(), preparation.disks
+        if self.run.verb != "repair" and not self.site.rules.is_one_directory:  # these prove it
+            origin = replace(origin, keys_hash=await asyncio.to_thread(choice.new.keys_hash))
         self.stamp = await files.stage(choice.new, self.token, origin, disks, states)
         has_asked = preparation.files.has_stopped or bool(self.stopped_first)
         return has_asked or await self.site.is_needed(choice.survivors)
