@@ -20,6 +20,7 @@ from etcdpilot.model.knowledge import Known, Unknown
 from etcdpilot.model.next_step import USE_REPAIR
 from etcdpilot.model.reports.member_blocks import MemberBlock, alike_blocks, block_lines
 from etcdpilot.model.reports.starts import DAMAGES
+from etcdpilot.model.state.member_ways import MemberWays
 from etcdpilot.model.state.membership import MemberState, Quorum
 from etcdpilot.model.state.observation import EtcdObservation
 from etcdpilot.observing.members.member_status import ask, ask_only, require_login
@@ -196,7 +197,7 @@ class CauseFinder:
         for name in lasting_first:
             cause = causes[name]
             todo = USE_REPAIR if cause.fault.spoils_data else for_member(cause.todo, name)
-            self.todos.append(todo)
+            self.todos.append(MemberWays(self._context.wanted.manager).from_catalog(todo))
         self.lasting = {name for name in causes if causes[name].outlook is not Outlook.PASSES}
         self.lasting.update(kept_out)
         self.damaged = {name for name in own if causes[name].fault in DAMAGES}

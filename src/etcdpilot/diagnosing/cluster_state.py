@@ -32,8 +32,8 @@ from etcdpilot.model.reports.evidence import ClusterEvidence, MemberEvidence, Me
 from etcdpilot.model.sentences import listed
 from etcdpilot.model.spec.managers import Manager
 from etcdpilot.model.state.member_state import Port, Signs, Standing, standings
+from etcdpilot.model.state.member_ways import MemberWays, UpgradeFirst
 from etcdpilot.model.state.membership import Membership, MemberState, Quorum
-from etcdpilot.model.state.upgrade_first import UpgradeFirst, workable
 from etcdpilot.model.unreachable import NoAnswer
 
 if TYPE_CHECKING:  # `status` imports this too, and has to be quick
@@ -265,17 +265,16 @@ def has_steps_to_judge(findings: Iterable[Finding], evidence: ClusterEvidence) -
     return bool(remedy.actions or (evidence.manager.owns_members and remedy.commands))
 
 
-def lost_data_finding(name: str, what: str, quorum: Quorum) -> Finding:
+def lost_data_finding(name: str, what: str, evidence: ClusterEvidence) -> Finding:
     """Make the critical finding for a stopped member whose data is `what`: missing, or old."""
-    replacement = Ailment(AilmentKind.SPOILED, name).fix(
-        "Replace it; it copies the data from the others"
-    )
+    spoiled = Ailment(AilmentKind.SPOILED, name)
+    replacement = ways_of(evidence).fix(spoiled, "Replace it; it copies the data from the others")
     return Finding.critical(
         "DATA-001",
         name,
         f"The member is down, and its data is {what}.",
         "If it started like this, it could help elect a leader that lacks acknowledged writes, and they would be lost.",
-        Fix(f"Do not start {name}.", replacement if quorum.holds else BY_REPAIR),
+        Fix(f"Do not start {name}.", replacement if quorum_of(evidence).holds else BY_REPAIR),
     )
 
 
@@ -334,31 +333,18 @@ def upgrade_first(evidence: ClusterEvidence) -> UpgradeFirst | None:
     )
 
 
+def ways_of(evidence: ClusterEvidence) -> MemberWays:
+    """Return how this cluster gets a new member or another release."""
+    return MemberWays(evidence.manager, upgrade_first(evidence))
+
+
 def for_manager(findings: Iterable[Finding], manager: Manager) -> Iterator[Finding]:
-    """Fit the advice to what manages the cluster, and drop findings about what that does by design.
-
-    The rules themselves do not ask whether it is kubeadm, k3s or a person.
-    """
+    """Drop the findings about what the manager does by design, and say where it has its options."""
     for finding in findings:
-        if finding.rule in manager.by_design:
-            continue
-        remedy = manager.corrected(finding.remedy)
-        if finding.rule in ABOUT_RELEASES and not manager.can_be_adopted:
-            yield finding.instead(manager.upgrade)
-            continue
         if finding.rule in ABOUT_OPTIONS and manager.options_place:
-            remedy = Remedy(remedy, manager.options_place)
-        yield finding.reworded(remedy)
-
-
-def with_workable_advice(findings: Iterable[Finding], evidence: ClusterEvidence) -> list[Finding]:
-    """Reword advice that would not work here, because of the cluster's manager or its release.
-
-    Rules advise new members whatever the release is. Before 3.4, an upgrade comes first. If kubeadm
-    or the like manages the members, they join through it.
-    """
-    first, fitted = upgrade_first(evidence), for_manager(findings, evidence.manager)
-    return [each.reworded(workable(each.remedy, first)) for each in fitted]
+            finding = finding.reworded(Remedy(finding.remedy, manager.options_place))
+        if finding.rule not in manager.by_design:
+            yield finding
 
 
 def replacement_advice(evidence: ClusterEvidence, name: str) -> Fix:
@@ -367,7 +353,7 @@ def replacement_advice(evidence: ClusterEvidence, name: str) -> Fix:
     if not evidence.managed:  # there, a member that answers is not replaced
         begin = instruct("Stop its etcd, then replace it", Act.STOP, on=[name])
     spoiled = Ailment(AilmentKind.SPOILED, name)
-    return Fix(begin + " with an empty member: " + spoiled.command, ailment=spoiled)
+    return ways_of(evidence).fix(spoiled, begin + " with an empty member")
 
 
 def shared_places(

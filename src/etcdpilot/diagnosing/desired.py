@@ -7,7 +7,6 @@ from etcdpilot.diagnosing.client_side.access_rules import refused_login
 from etcdpilot.diagnosing.cluster_state import (
     CLUSTER,
     lost_data_finding,
-    quorum_of,
     refusal_finding,
     shared_places,
     standing,
@@ -190,7 +189,7 @@ def unusable_state(evidence: ClusterEvidence) -> Iterator[Finding]:
 
 def lost_data(evidence: ClusterEvidence) -> Iterator[Finding]:
     for name, what in evidence.desired.lost if evidence.desired else ():
-        yield lost_data_finding(name, what, quorum_of(evidence))
+        yield lost_data_finding(name, what, evidence)
 
 
 def refused(evidence: ClusterEvidence) -> Iterator[Finding]:

@@ -34,9 +34,9 @@ from etcdpilot.diagnosing.client_side import (
 )
 from etcdpilot.diagnosing.cluster_state import (
     CLUSTER,
+    for_manager,
     has_steps_to_judge,
     quorum_of,
-    with_workable_advice,
 )
 from etcdpilot.diagnosing.database import (
     backup_rules,
@@ -307,7 +307,7 @@ def without_certificates_of_down_members(findings: list[Finding]) -> list[Findin
 
 def with_fitted_advice(findings: list[Finding], evidence: ClusterEvidence) -> list[Finding]:
     """Merge equal findings, add log events, and fit the advice to this cluster and its quorum."""
-    findings = merged(with_workable_advice(findings, evidence), evidence)
+    findings = merged(list(for_manager(findings, evidence.manager)), evidence)
     if any(member.engine or member.seen.container for member in evidence.installed):
         from etcdpilot.diagnosing.managers.container_findings import for_containers
 

@@ -22,12 +22,13 @@ class StoredCommand(Struct, frozen=True, tag_field="is", tag="Command"):
     ours: bool = True
     again: bool = False
     selects: bool = True
-    final: bool = False
+    final: bool = False  # only earlier releases set it
     resumes: bool = False
 
     @classmethod
     def of(cls, command: Command) -> StoredCommand:
-        return cls(**{name: getattr(command, name) for name in cls.__struct_fields__})
+        names = set(cls.__struct_fields__) - {"final"}
+        return cls(**{name: getattr(command, name) for name in names})
 
 
 class StoredRemedy(Struct, frozen=True, tag_field="is", tag="Remedy"):

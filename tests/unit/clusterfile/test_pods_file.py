@@ -12,7 +12,7 @@ import pytest
 from etcdpilot.clusterfile.edit import add_member, remove_member, set_version
 from etcdpilot.clusterfile.load import load
 from etcdpilot.clusterfile.write import pods_file
-from etcdpilot.model.advice import Command, Remedy
+from etcdpilot.model.advice import Command
 from etcdpilot.model.errors import SpecError
 from etcdpilot.model.etcd.versions import Version
 from etcdpilot.model.spec.cluster import ClusterSpec
@@ -152,8 +152,8 @@ def test_the_budget_is_the_quorum(members: int, quorum: int) -> None:
 
 
 def test_advice_names_no_host() -> None:
-    advice = Remedy(Command("member replace {} HOST", "etcd-1"))
-    assert load(file_with()).spec.manager.corrected(advice).commands == (
+    advice = Command("member replace {} HOST", "etcd-1")
+    assert load(file_with()).spec.manager.way_to(advice).commands == (
         Command("member replace etcd-1"),
     )
 

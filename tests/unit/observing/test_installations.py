@@ -259,11 +259,10 @@ def test_the_command_line_of_a_member_shows_its_manager():
 
 @pytest.mark.parametrize("manager", MANAGERS, ids=lambda each: each.name)
 def test_no_learner_is_advised_where_members_join_through_their_manager(manager):
-    advice = Remedy(
-        "If it is gone: " + Command("member replace n3") + ".", Command("member add NAME HOST")
-    )
-    verbs = {each.verb for each in manager.corrected(advice).commands}
-    assert verbs <= {"", "backup save", "member remove"} and PLAIN.corrected(advice) == advice
+    for command in (Command("member replace n3"), Command("member add NAME HOST")):
+        verbs = {each.verb for each in manager.way_to(command).commands}
+        assert verbs <= {"", "backup save", "member remove"}
+        assert PLAIN.way_to(command) == Remedy(command)
 
 
 @pytest.mark.parametrize("manager", MANAGERS, ids=lambda each: each.name)
@@ -326,7 +325,7 @@ def test_the_steps_of_kubeadm_put_a_moved_manifest_back_from_where_it_is():
 
 
 def test_the_repairs_of_kubeadm_begin_with_adopt_once():
-    advice = Kubeadm().corrected(Kubeadm().corrected(Remedy(Command("recover quorum"))))
+    advice = Kubeadm().way_to(Command("recover quorum"))
     assert [each.verb for each in advice.commands] == ["adopt", "recover quorum"]
 
 

@@ -10,7 +10,8 @@ from etcdpilot.model.advice import Command, Remedy, rendered
 from etcdpilot.model.etcd.versions import Version
 from etcdpilot.model.knowledge import Known
 from etcdpilot.model.selection import Selection
-from etcdpilot.model.state.upgrade_first import UpgradeFirst
+from etcdpilot.model.spec.managers import PLAIN
+from etcdpilot.model.state.member_ways import MemberWays, UpgradeFirst
 from etcdpilot.planning.commands.external_member_plans import join_plan, replace_plan
 from tests.support.doubles.scenario import Scenario
 
@@ -53,13 +54,12 @@ def test_a_replacement_is_refused_before_the_old_member_is_removed():
 
 
 def test_advice_for_a_cluster_of_somebody_else_names_every_release_on_the_way():
-    first = UpgradeFirst(Version(3, 2, 21), managed=False)
-    advice = first.corrected("Replace it: " + Command("member replace c HOST") + ".")
+    ways = MemberWays(PLAIN, UpgradeFirst(Version(3, 2, 21), managed=False))
+    advice = ways.after("Replace it:", Command("member replace c HOST"))
     assert rendered(advice, Selection(endpoints="URL")).splitlines()[:4] == [
         "Replace it:",
         "    etcdpilot member remove c --endpoints URL",
         "    Upgrade etcd to 3.3, then to 3.4, one member at a time.",
         "    etcdpilot member add c HOST --endpoints URL",
     ]
-    assert first.corrected(advice) == advice
-    assert first.corrected(Remedy(Command("apply"))) == Remedy(Command("apply"))
+    assert ways.to(Command("apply")) == Remedy(Command("apply"))

@@ -209,3 +209,28 @@ def test_no_command_is_suggested_as_prose():
 )
 def test_a_command_in_prose_is_detected(source):
     assert list(prose_in(ast.parse(source)))
+
+
+# Their functions return the command to one that asks for its way, or know that it works.
+KNOW_THEIR_WAY = {"adding", "replacement", "upgrade_command"}
+
+
+def without_way(node):
+    """Yield the lines with a command that a manager or an old release would refuse."""
+    if isinstance(node, ast.FunctionDef) and node.name in KNOW_THEIR_WAY:
+        return
+    if isinstance(node, ast.Call):
+        if getattr(node.func, "attr", "") in ("to", "after", "way_to", "as_typed"):
+            return
+        if re.match(r"Command\('(member add|member replace|upgrade)\b", ast.unparse(node)):
+            yield node.lineno
+    for child in ast.iter_child_nodes(node):
+        yield from without_way(child)
+
+
+def test_rules_and_checks_ask_for_the_way_to_a_new_member_or_release():
+    """`MemberWays` knows it, also for kubeadm, k3s and an etcd without learners."""
+    folders = ("diagnosing/", "planning/checks/", "planning/converge/")
+    found = {x: [*without_way(y)] for x, y in modules().items() if x.startswith(folders)}
+    assert {path: lines for path, lines in found.items() if lines} == {}
+    assert [*without_way(ast.parse('Remedy("Add one:", Command("member add NAME"))'))] == [1]

@@ -6,7 +6,7 @@ from collections import Counter
 from collections.abc import Iterator, Sequence
 from copy import replace
 
-from etcdpilot.diagnosing.cluster_state import CLUSTER, serving_apart
+from etcdpilot.diagnosing.cluster_state import CLUSTER, serving_apart, ways_of
 from etcdpilot.diagnosing.wording.option_edits import target_of
 from etcdpilot.libs.identifiers import as_hex, cluster_id
 from etcdpilot.model.advice import Act, Command, Remedy, instruct
@@ -255,7 +255,7 @@ def left_alone(
         "One more failure stops writes. If their hosts come back, they continue the old cluster.",
         Remedy(
             "Add a member on each new host:",
-            Command("member add NAME HOST"),
+            ways_of(evidence).to(Command("member add NAME HOST")),
             installing,
             Remedy("If it is to stay alone:", shrink) if shrink else None,
         ),
@@ -265,6 +265,9 @@ def left_alone(
 def split_finding(histories: Sequence[History], evidence: ClusterEvidence) -> Finding:
     """Make the critical finding that the members form several clusters, with steps to keep each."""
     ids = {history[0].cluster_id for history in histories} - {""}
+    steps = Remedy(*(steps_to_keep(x, histories, evidence) for x in worth_offering(histories)))
+    if evidence.manager.stop in steps.commands:
+        steps = evidence.manager.with_caveat(steps)
     return Finding.critical(
         "CLU-001" if len(ids) > 1 else "CLU-002",
         CLUSTER,
@@ -272,7 +275,7 @@ def split_finding(histories: Sequence[History], evidence: ClusterEvidence) -> Fi
         "Each may have keys that the others lack, also if their IDs are equal. etcd cannot merge them.",
         Fix(
             "If one is an unrelated cluster, only correct the endpoints. Otherwise stop the clients, and choose one.",
-            *(steps_to_keep(each, histories, evidence) for each in worth_offering(histories)),
+            steps,
             ailment=UNDECIDED,
         ),
     )
@@ -314,7 +317,8 @@ def steps_to_keep(kept: History, histories: Sequence[History], evidence: Cluster
         return Remedy(choice, Command("recover quorum --member {}", kept[0].name))
     steps = Remedy(choice, *(steps_to_give_up(other, evidence).on(other.name) for other in others))
     if evidence.managed:
-        return Remedy(steps, *(Command("member replace {}", other.name) for other in others))
+        ways = ways_of(evidence)
+        return Remedy(steps, *(ways.to(Command("member replace {}", x.name)) for x in others))
     again = Command("doctor") if evidence.installed else Command("doctor --host HOST…")
     return Remedy(
         steps,

@@ -14,7 +14,7 @@ from etcdpilot.diagnosing.cluster_state import (
     members_of,
     quorum_of,
     standing,
-    upgrade_first,
+    ways_of,
 )
 from etcdpilot.diagnosing.faults.manager_steps import on_host, reloading, start
 from etcdpilot.diagnosing.faults.start_faults import entries_of, is_outsider
@@ -130,7 +130,9 @@ def replacement(member: MemberView, evidence: ClusterEvidence) -> Fix:
     name, entry = member.name, member.entry
     intro = what_the_others_have(member, evidence)
     if evidence.managed:
-        return Ailment(AilmentKind.SPOILED, name).fix(f"{intro} Replace it; its data is renamed")
+        return ways_of(evidence).fix(
+            Ailment(AilmentKind.SPOILED, name), f"{intro} Replace it; its data is renamed"
+        )
     failing = tuple(
         each.name
         for each in members_of(evidence)
@@ -178,18 +180,20 @@ def adding(member: MemberView) -> Command:
 def joining(member: MemberView, evidence: ClusterEvidence, change: Command | None) -> Fix:
     """`change` puts it into the member list; None if it is there already."""
     manager, name = evidence.manager_of(member.location.name), member.location.name
+    ways = ways_of(evidence)
     if isinstance(manager, Embedded) and member.entry is None:
         return Fix(manager.rejoining((name,)))
     if manager.owns_members:
-        return Fix(change or Command("member replace {}", member.name))
+        return Fix(ways.to(change or Command("member replace {}", member.name)))
     others = (each for each in entries_of(evidence) if each != member.entry)
     peers = [f"{each.name or 'NAME'}={url}" for each in others for url in each.peer_urls]
     own = member.entry.peer_urls if member.entry else member.location.peer_urls[:1]
     cluster = ",".join(sorted((*peers, *(f"{name}={url}" for url in own))))
     rename = renaming(member, evidence)
     is_learner = change is not None or bool(member.entry and member.entry.is_learner)
-    if change and (first := upgrade_first(evidence)) and first.as_voter(member.name):
-        is_learner = False
+    registration = ways.to(change) if change else None
+    if change and ways.first and (as_voter := ways.first.as_voter(member.name)):
+        is_learner, registration = False, as_voter
     register = "Register it as a learner:" if is_learner else "Register it again:"
     options = {"initial-cluster-state": "existing", "initial-cluster": cluster}
     may_have_left = member.entry is None and not member.is_empty
@@ -204,7 +208,7 @@ def joining(member: MemberView, evidence: ClusterEvidence, change: Command | Non
     return Fix(
         f"{on_host(member)}, stop it:" if stopping(member, evidence) else "",
         stopping(member, evidence),
-        Fix(register, change) if change else "",
+        Fix(register, registration) if registration else "",
         Fix("Rename its data:", rename) if rename else "",
         joining_options,
         "Start it:",

@@ -3,7 +3,7 @@
 import re
 from copy import replace
 
-from etcdpilot.diagnosing.cluster_state import quorum_of
+from etcdpilot.diagnosing.cluster_state import quorum_of, ways_of
 from etcdpilot.diagnosing.database.history_rules import answering_copies
 from etcdpilot.diagnosing.failed_starts.data_remedies import LOOK_AT_ALL, adding, joining
 from etcdpilot.diagnosing.failed_starts.unit_remedies import (
@@ -73,7 +73,7 @@ def remedy_for(crash: Crash, member: MemberView, evidence: ClusterEvidence) -> A
     if crash.fault is StartFault.MEMBER_LIST and member.entry and not evidence.managed:
         return joining(member, evidence, None)
     if evidence.managed and crash.todo and crash.fault not in ON_HOST and not member.is_spoiled:
-        return Fix(crash.todo, ailment=OBSTRUCTED)
+        return Fix(ways_of(evidence).from_catalog(crash.todo), ailment=OBSTRUCTED)
     repair = Fix(repair_of(crash, member, evidence))
     if member.is_spoiled:
         if not member.is_supported and member.is_empty:  # every edit implies a start
@@ -108,7 +108,8 @@ def after_failed_join(
     last: Advice = "If it cannot join as it is, follow the finding about the cluster."
     if member.entry and quorum_of(evidence).holds:
         last = Remedy(
-            "If it cannot join as it is:", Command("member replace {}", as_hex(member.entry.id))
+            "If it cannot join as it is:",
+            ways_of(evidence).to(Command("member replace {}", as_hex(member.entry.id))),
         )
     return Remedy(first, manager.after_failed_join, last)
 
@@ -241,14 +242,16 @@ def with_new_files(member: MemberView, evidence: ClusterEvidence) -> Remedy:
     can_rejoin = can_send and quorum_of(evidence).tolerance > 0
     file = backup_name(member, evidence)
     if evidence.managed and can_rejoin:
-        return Remedy("Then replace it:", Command("member replace {}", member.name))
+        return Remedy(
+            "Then replace it:", ways_of(evidence).to(Command("member replace {}", member.name))
+        )
     if evidence.managed:
         return Remedy("Then restore that backup:", Command("restore {}", file))
-    stop = evidence.manager_of(member.location.name).stop
+    manager = evidence.manager_of(member.location.name)
     if can_rejoin:
+        stop = Remedy(f"{on_host(member)}, stop it:", manager.stop).on(member.name)
         return Remedy(
-            f"{on_host(member)}, stop it:",
-            Remedy(stop).on(member.name),
+            manager.with_caveat(stop),
             "This brings it back with all keys"
             + (", and names the next member:" if others else ":"),
             Command("repair"),
@@ -335,9 +338,8 @@ def host_repair(crash: Crash, member: MemberView, evidence: ClusterEvidence) -> 
                 check if member.data.unchecked else "",
             )
         case _:
-            return (
-                crash.general_todo or f"{there}, correct what this line names in {location.where}."
-            )
+            todo = ways_of(evidence).from_catalog(crash.general_todo)
+            return todo or f"{there}, correct what this line names in {location.where}."
 
 
 def permitting(crash: Crash, member: MemberView) -> Advice | Fix:

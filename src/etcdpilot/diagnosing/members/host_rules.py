@@ -2,7 +2,7 @@
 
 from collections.abc import Iterator
 
-from etcdpilot.diagnosing.cluster_state import shared_places, statuses_of, undoing_drift
+from etcdpilot.diagnosing.cluster_state import shared_places, statuses_of, undoing_drift, ways_of
 from etcdpilot.diagnosing.faults.start_faults import failed_members
 from etcdpilot.diagnosing.thresholds import DISK_RESERVE, MANY_RESTARTS, STABLE
 from etcdpilot.model.advice import Command, Remedy
@@ -92,12 +92,13 @@ def crash_loops(evidence: ClusterEvidence) -> Iterator[Finding]:
             continue  # systemd does not reset its counter while etcd runs
         if service.restarts >= MANY_RESTARTS:
             because = f" The last cause in its log: {host.cause.rstrip('.')}." if host.cause else ""
+            todo = ways_of(evidence).from_catalog(host.todo)
             yield Finding.error(
                 "HOST-003",
                 host.name,
                 f"etcd was restarted {service.restarts} times.{because}",
                 "It is crash-looping.",
-                host.todo or ("Look at its log: " + host.log if host.log else "Look at its log."),
+                todo or ("Look at its log: " + host.log if host.log else "Look at its log."),
             )
 
 

@@ -8,13 +8,20 @@ from datetime import timedelta
 from urllib.parse import urlsplit
 
 from etcdpilot.diagnosing.callers import consumers_calling
-from etcdpilot.diagnosing.cluster_state import CLUSTER, members_of, metrics_of, quorum_of, standing
+from etcdpilot.diagnosing.cluster_state import (
+    CLUSTER,
+    members_of,
+    metrics_of,
+    quorum_of,
+    standing,
+    ways_of,
+)
 from etcdpilot.diagnosing.faults.start_faults import entries_of, failed_members
 from etcdpilot.diagnosing.members.peer_calls import EFFECT, checks_on_host, peer_urls_of
 from etcdpilot.diagnosing.members.peer_rules import pairs_apart
 from etcdpilot.libs.identifiers import as_hex
 from etcdpilot.libs.log_formats import parse_time
-from etcdpilot.model.advice import Command, Remedy
+from etcdpilot.model.advice import Advice, Command, Remedy
 from etcdpilot.model.code_names import (
     CLIENT_REQUESTS_FAIL,
     FAULT_IN_LOG,
@@ -304,7 +311,8 @@ def side_notes(findings: Sequence[Finding], evidence: ClusterEvidence) -> Iterat
 
 def finding_for(events: Sequence[LogEvent], evidence: ClusterEvidence) -> Finding:
     event, rule = events[0], FAULT_IN_LOG
-    what, remedy = f"Its log shows that {event.meaning}.", event.todo
+    what = f"Its log shows that {event.meaning}."
+    remedy: Advice = ways_of(evidence).from_catalog(event.todo)
     if event.entry == "slow-disk":
         rule, what = SLOW_DISK, f"The disk stalled: {event.meaning}."
         remedy = "Give etcd an SSD of its own. Check what else used the disk at that time."

@@ -20,6 +20,7 @@ from etcdpilot.diagnosing.cluster_state import (
     shared_places,
     standing,
     statuses_of,
+    ways_of,
 )
 from etcdpilot.diagnosing.thresholds import LAGGING, LEARNER_MINUTES
 from etcdpilot.diagnosing.wording.option_edits import installed_as, target_of, with_places
@@ -53,7 +54,7 @@ from etcdpilot.model.unreachable import NoAnswer
 if TYPE_CHECKING:  # `status` imports this too, and has to be quick
     from etcdpilot.model.plans.plans import Refusal
 
-
+IF_GONE = "If its machine is gone for good:"
 GONE = (Standing.DOWN, Standing.SILENT)
 RESTARTS = "This restarts {}, unless it loads or defragments its database: "
 
@@ -105,8 +106,10 @@ def with_stops(found: list[Finding], evidence: ClusterEvidence) -> list[Finding]
             host = evidence.host(name)
             if evidence.wanted and host and isinstance(host.observed, Unknown):
                 place = "HOST" if evidence.wanted.abilities.needs_host else ""
-                replace = Command("member replace {}", name).plus(place)
-                remedy = Remedy(remedy, "If its machine is gone for good: " + replace)
+                way = ways_of(evidence).after(
+                    IF_GONE, Command("member replace {}", name).plus(place)
+                )
+                remedy = Remedy(remedy, way)
             found.append(Finding.error(MEMBER_STOPPED, name, what, why, remedy))
         else:
             remedy = "Start it now: " + Command("member start {}", name)
@@ -169,7 +172,9 @@ def why_down(member: MemberEvidence, evidence: ClusterEvidence) -> tuple[str, Ad
                 )
     host = evidence.host(member.name)
     if host is not None and host.cause:
-        return f": {host.cause.removesuffix('.')}", Fix(host.todo, ailment=OBSTRUCTED)
+        return f": {host.cause.removesuffix('.')}", Fix(
+            ways_of(evidence).from_catalog(host.todo), ailment=OBSTRUCTED
+        )
     boot = for_silent_machine(member, evidence)
     if host is not None and isinstance(host.observed, Unknown):
         return f", and its host is unreachable: {host.observed.why.removesuffix('.')}", boot
@@ -216,7 +221,7 @@ def restart_advice(name: str, evidence: ClusterEvidence) -> Fix:
 def for_silent_machine(member: MemberEvidence, evidence: ClusterEvidence) -> Advice | Fix:
     if len(evidence.members) > 1:
         silent = Ailment(AilmentKind.SILENT_HOST, member.name)
-        return silent.fix("Start the machine. If it is gone for good")
+        return ways_of(evidence).fix(silent, "Start the machine. If it is gone for good")
     return Fix(evidence.manager.for_silent_only_member(member.name), ailment=OBSTRUCTED)
 
 
@@ -247,15 +252,12 @@ def on_its_host(member: MemberEvidence, evidence: ClusterEvidence) -> Advice | F
             "etcd accepts a new member only when all other failed ones run again, or are removed.",
         )
     if any(standing(each, evidence).is_out_of_reach for each in members_of(evidence)):
-        command = remove
-    elif signs.client_port.is_closed or signs.client_port.accepts:  # so its machine is there
-        return start.followed_by(
-            " If its data is lost: " + Command("member replace {}", member.name)
-        )
-    else:
-        host = "HOST" if evidence.manager.can_be_adopted else ""
-        command = Command("member replace {}", member.name).plus(host)
-    return start.followed_by(" If its machine is gone for good: " + command)
+        return start.followed_by(f" {IF_GONE} " + remove)
+    case, host = IF_GONE, "HOST" if evidence.manager.can_be_adopted else ""
+    if signs.client_port.is_closed or signs.client_port.accepts:  # so its machine is there
+        case, host = "If its data is lost:", ""
+    way = ways_of(evidence).after(case, Command("member replace {}", member.name).plus(host))
+    return start.followed_by(" " + way)
 
 
 def obstacle(name: str, evidence: ClusterEvidence) -> Refusal | None:
@@ -449,7 +451,9 @@ def stuck_learner(evidence: ClusterEvidence) -> Iterator[Finding]:
     for member in members_of(evidence):
         if isinstance(member.entry, HiddenLearner):
             what = "etcd lists the member as a voter, but raft keeps it as a learner."
-            remedy = Fix("Let it rejoin:", Command("member replace {}", member.name))
+            remedy = Fix(
+                "Let it rejoin:", ways_of(evidence).to(Command("member replace {}", member.name))
+            )
             if not member.entry.name:
                 remedy = Fix("Remove it:", Command("member remove {}", member.name))
             if evidence.managed or not quorum_of(evidence).holds:
@@ -576,7 +580,7 @@ def few_voters(evidence: ClusterEvidence) -> Iterator[Finding]:
             CLUSTER,
             "The cluster has one voting member, so any failure stops it.",
             "With three members, one may fail.",
-            "Add two members: " + Command("member add NAME HOST"),
+            ways_of(evidence).after("Add two members:", Command("member add NAME HOST")),
         )
     elif quorum.holds and quorum.voters % 2 == 0:  # otherwise, no member can join or leave
         tolerance = quorum.voters - quorum.needed
@@ -588,7 +592,7 @@ def few_voters(evidence: ClusterEvidence) -> Iterator[Finding]:
             f"{quorum.voters - 1} tolerates the same number of failures.",
             Remedy(
                 "Add a member:",
-                Command("member add NAME HOST"),
+                ways_of(evidence).to(Command("member add NAME HOST")),
                 "Or, instead of adding one, remove one:",
                 Command("member remove NAME"),
             ),

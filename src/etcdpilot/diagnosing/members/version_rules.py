@@ -50,6 +50,8 @@ def flaws(evidence: ClusterEvidence) -> Iterator[Finding]:
 
 
 def upgrading(version: Version, evidence: ClusterEvidence) -> Advice:
+    if not evidence.manager.can_be_adopted:
+        return evidence.manager.upgrade
     to = releases.without_flaws(version)
     if evidence.managed:
         return "Upgrade without an interruption: " + upgrade_command(str(to), evidence)
@@ -88,6 +90,8 @@ def unmaintained(evidence: ClusterEvidence) -> Iterator[Finding]:
 
 
 def way_to_maintained(version: Version, evidence: ClusterEvidence) -> Advice:
+    if not evidence.manager.can_be_adopted:
+        return evidence.manager.upgrade
     lines = releases.lines_up_to(version, releases.OLDEST_MAINTAINED)
     if not evidence.managed:
         return instruct(
@@ -141,7 +145,7 @@ def unfinished_upgrade(evidence: ClusterEvidence) -> Iterator[Finding]:
         f"The members run different minor releases of etcd: {versions}.",
         "This is meant for the time of an upgrade only. New features are off, and members of the older release may "
         "be unable to join.",
-        way_to_newest(found),
+        way_to_newest(found) if evidence.manager.can_be_adopted else evidence.manager.upgrade,
     )
 
 

@@ -12,6 +12,7 @@ from etcdpilot.diagnosing.cluster_state import (
     members_of,
     quorum_of,
     standing,
+    ways_of,
     working_names,
 )
 from etcdpilot.diagnosing.managers.container_faults import members_to_pass
@@ -165,7 +166,9 @@ def one_node(evidence: ClusterEvidence, pods: PodsEvidence) -> Iterator[Finding]
                 Remedy(
                     "With enough nodes, set `hosts.kubernetes.one-per-node: true` in the cluster file. Then move "
                     "each member that shares a node:",
-                    Command("member replace {} --allow-reduced-redundancy", together[-1].member),
+                    ways_of(evidence).to(
+                        Command("member replace {} --allow-reduced-redundancy", together[-1].member)
+                    ),
                 )
                 if evidence.managed
                 else "Give the pods a required podAntiAffinity with the topologyKey kubernetes.io/hostname "

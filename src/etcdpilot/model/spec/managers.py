@@ -1,8 +1,8 @@
 """What manages an etcd that etcdpilot has not built: a plain systemd unit, kubeadm, k3s, RKE2 or
 k0s.
 
-Rules and planners advise the commands of etcdpilot. `Manager.corrected` puts the steps of the
-manager in their place, so that none of them asks which manager it is.
+Rules and planners ask `MemberWays` for the steps that do what a command of etcdpilot is for, so
+that none of them asks which manager it is.
 """
 
 from __future__ import annotations
@@ -13,7 +13,6 @@ from copy import replace
 from dataclasses import dataclass
 from datetime import datetime
 from functools import wraps
-from itertools import takewhile
 from typing import ClassVar, Concatenate
 
 from msgspec import Struct
@@ -288,16 +287,13 @@ class Manager:
             return self.joining
         return {"recover quorum": self.recovery, "upgrade": self.upgrade}.get(command.verb)
 
-    def corrected(self, advice: Advice) -> Advice:
-        """Rules also make steps of their own around `stop`, which need the caveat too."""
-        if not self.owns_members:
-            return advice
-        steps = Remedy(advice).expanding(self.steps_for)
-        before_stop = takewhile(lambda line: self.stop not in line, Remedy(advice).lines())
-        has_caveat = (self.notice,) in before_stop
-        if self.stop in Remedy(advice).commands and not has_caveat:
-            return self.with_caveat(steps)
-        return steps
+    def as_typed(self, command: Command) -> Command:
+        """Return a command that works here, without the arguments that it does not take."""
+        return command
+
+    def way_to(self, command: Command) -> Remedy:
+        """Return the command or the steps in its place, whatever the release of etcd is."""
+        return self.steps_for(command) or Remedy(self.as_typed(command))
 
 
 class EtcdManifest(Struct, frozen=True):

@@ -6,7 +6,7 @@ from enum import Enum
 
 from msgspec import Struct
 
-from etcdpilot.model.advice import Advice, Command, Remedy
+from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.etcd.versions import Version
 from etcdpilot.model.member_refs import plain_name
 from etcdpilot.model.spec.managers import Manager
@@ -60,8 +60,8 @@ class Scheduler(Manager):
             Command("member remove {}", member),
         )
 
-    def corrected(self, advice: Advice) -> Advice:
-        return Remedy(advice).replacing(Command.without_host)
+    def as_typed(self, command: Command) -> Command:
+        return command.without_host()
 
 
 class PodsSpec(Struct, frozen=True):

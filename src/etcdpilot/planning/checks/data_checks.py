@@ -12,10 +12,10 @@ from etcdpilot.model.next_step import USE_REPAIR
 from etcdpilot.model.plans.plans import PlanningInput, Refusal
 from etcdpilot.model.sentences import listed
 from etcdpilot.model.spec.cluster import ClusterSpec, MemberSpec
+from etcdpilot.model.state.member_ways import upgrade_first, ways_for
 from etcdpilot.model.state.membership import MemberState, Quorum
 from etcdpilot.model.state.observation import BEFORE_RESTORE, HostObservation, Observation
 from etcdpilot.model.steps.steps import MoveDataAside, RestartMember, Step, WriteFiles
-from etcdpilot.planning.checks.learner_checks import upgrade_first
 from etcdpilot.planning.checks.running_releases import last_run_of
 from etcdpilot.platforms.registry import platform_of
 
@@ -50,7 +50,7 @@ def data_refusals(
         elif not formed and host.data.has_member and not ours(wanted, host):
             yield of_somebody(wanted, member, host)
         elif member.name in lost and member.name not in elsewhere and not can_wait:
-            refusal = lost_refusal(wanted, member, lost[member.name], observed)
+            refusal = lost_refusal(inputs, member, lost[member.name])
             if any(old.name == member.name and old.host != member.host for old in wanted.before):
                 what = f"{member.host} is a new host for {member.name}, and has no data yet."
                 refusal = replace(refusal, what=what)
@@ -225,13 +225,12 @@ def can_start(name: str, observed: Observation) -> bool:
     return host is not None and (name in observed.reachable or host.data.has_member)
 
 
-def lost_refusal(
-    wanted: ClusterSpec, member: MemberSpec, what: str, observed: Observation
-) -> Refusal:
+def lost_refusal(inputs: PlanningInput, member: MemberSpec, what: str) -> Refusal:
     """Build the refusal to start a member that has lost its data, with how to replace it."""
+    wanted, observed = inputs.wanted, inputs.observed
     remedy = Remedy(
         "Replace the member. It copies the data from the others:",
-        Command("member replace {}", member.name),
+        ways_for(inputs).to(Command("member replace {}", member.name)),
     )
     recover = LOST_QUORUM.steps("Too few members have their data. Recover")
     has_quorum = observed.membership.quorum.holds

@@ -15,7 +15,6 @@ from msgspec import Struct
 from etcdpilot.model.advice import Advice
 from etcdpilot.model.plans.plans import Plan, PlannedStep, PlanningInput, Refusal
 from etcdpilot.model.state.membership import Membership
-from etcdpilot.model.state.upgrade_first import workable
 from etcdpilot.model.steps.member_steps import PromoteLearner
 from etcdpilot.model.steps.step_facts import DataEffect, Trait
 from etcdpilot.model.steps.steps import StartMembers, Step
@@ -29,7 +28,6 @@ from etcdpilot.planning.checks.failover_checks import (
 from etcdpilot.planning.checks.learner_checks import (
     learner_support_refusals,
     promotion_refusals,
-    upgrade_first,
 )
 from etcdpilot.planning.checks.lifetimes import expiry_refusals, reload_warnings
 from etcdpilot.planning.checks.node_checks import node_refusals, with_control_plane
@@ -155,18 +153,9 @@ def plan_of(
     name = inputs.wanted.name
     start = inputs.observed.membership
     steps = tuple(steps)
-    pending_upgrade = upgrade_first(inputs)
-    for_manager = inputs.wanted.manager.corrected
-
-    def with_workable_advice(raised: Iterable[Refusal]) -> tuple[Refusal, ...]:
-        """Reword the remedy of each refusal, so that its commands work for this cluster now."""
-        return tuple(
-            replace(refusal, remedy=for_manager(workable(refusal.remedy, pending_upgrade)))
-            for refusal in raised
-        )
 
     for premise in selected(PREMISES, steps, without or {}):
-        if failed := with_workable_advice(premise.refusals(inputs, steps)):
+        if failed := tuple(premise.refusals(inputs, steps)):
             return with_safe_advice(Plan(name, start, (), failed), inputs)
 
     all_refusals = list(refusals)
@@ -184,13 +173,10 @@ def plan_of(
     general_warnings += tuple(unkept_data_warnings(inputs, steps))
     if not all_refusals:
         general_warnings += tuple(stopped_warnings(inputs, steps))
-    warnings = tuple(
-        for_manager(workable(warning, pending_upgrade))
-        for warning in (*warnings, *general_warnings)
-    )
+    warnings = (*warnings, *general_warnings)
 
     planned = tuple(planned_steps(with_running_members(inputs, steps), start))
-    plan = Plan(name, start, planned, with_workable_advice(all_refusals), warnings)
+    plan = Plan(name, start, planned, tuple(all_refusals), warnings)
     return with_safe_advice(replace(plan, looked_at=inputs.looked_at), inputs)
 
 

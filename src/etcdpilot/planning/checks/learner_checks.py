@@ -1,7 +1,6 @@
 """Refuses to add or promote a learner if etcd cannot do that."""
 
 from collections.abc import Iterator, Sequence
-from copy import replace
 
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.etcd.capabilities import (
@@ -9,15 +8,19 @@ from etcdpilot.model.etcd.capabilities import (
     FIRST_WITH_LEARNERS,
     NEVER_VOTES,
     HiddenLearner,
-    without_learners,
 )
 from etcdpilot.model.etcd.versions import PATTERN, Version
 from etcdpilot.model.knowledge import Known
 from etcdpilot.model.member_refs import plain_name, retired
 from etcdpilot.model.plans.plans import PlannedStep, PlanningInput, Refusal
 from etcdpilot.model.sentences import listed
+from etcdpilot.model.state.member_ways import (
+    START_EMPTY,
+    UPGRADE_FIRST,
+    advice_for_release,
+    ways_for,
+)
 from etcdpilot.model.state.membership import MemberState
-from etcdpilot.model.state.upgrade_first import START_EMPTY, UPGRADE_FIRST, UpgradeFirst
 from etcdpilot.model.steps.member_steps import AddLearner, PromoteLearner, RemoveMember
 from etcdpilot.model.steps.steps import Step
 from etcdpilot.planning.checks.proof import planned_steps
@@ -69,7 +72,7 @@ def promotion_refusals(inputs: PlanningInput, steps: Sequence[Step]) -> Iterator
             yield Refusal(
                 f"etcd lists {name} as a voter, but raft keeps it as a learner.",
                 NEVER_VOTES,
-                Remedy("Let it rejoin:", Command("member replace {}", name)),
+                Remedy("Let it rejoin:", ways_for(inputs).to(Command("member replace {}", name))),
                 "I5",
                 discards=name,
             )
@@ -118,31 +121,3 @@ def too_old(
         remedy,
         "I5",
     )
-
-
-def gone_for_good(inputs: PlanningInput) -> tuple[str, ...]:
-    """Name the cluster file's voters that are down, on a host that is unreachable or empty."""
-    hosts = inputs.observed.reachable
-    return tuple(
-        name
-        for name, state in inputs.observed.membership.states
-        if state is MemberState.DOWN
-        and name in inputs.wanted.names
-        and not (name in hosts and hosts[name].data.has_member)
-    )
-
-
-def upgrade_first(inputs: PlanningInput) -> UpgradeFirst | None:
-    """Return how to upgrade if a member's etcd is too old for learners (before 3.4), or None.
-
-    If no member answers, the release in the cluster file decides.
-    """
-    running = [status.version for status in inputs.observed.etcd.answers.values()]
-    oldest = without_learners(running or [str(inputs.wanted.version)])
-    return advice_for_release(oldest, inputs) if oldest else None
-
-
-def advice_for_release(oldest: Version, inputs: PlanningInput) -> UpgradeFirst:
-    """Gather what the advice to upgrade from this old release needs to know of the cluster."""
-    advice = UpgradeFirst.of(inputs.wanted, oldest, gone_for_good(inputs))
-    return replace(advice, members=inputs.observed.membership, entries=inputs.entries)

@@ -17,6 +17,7 @@ from etcdpilot.model.spec.certificates import Purpose
 from etcdpilot.model.spec.cluster import ClusterSpec
 from etcdpilot.model.spec.managers import Manager
 from etcdpilot.model.state.member_state import described, majority
+from etcdpilot.model.state.member_ways import MemberWays, UpgradeFirst, upgrade_first
 from etcdpilot.model.state.membership import (
     Membership,
     MemberState,
@@ -197,10 +198,13 @@ def planned_steps(steps: Iterable[Step], start: Membership) -> Iterator[PlannedS
 def quorum_refusals(inputs: PlanningInput, steps: Iterable[Step]) -> Iterator[Refusal]:
     """Simulate the steps, and yield a refusal for each one that is unsafe for the quorum."""
     planned = planned_steps(steps, inputs.observed.membership)
-    return filter(None, (step_quorum_refusal(each, inputs.wanted) for each in planned))
+    first = upgrade_first(inputs)
+    return filter(None, (step_quorum_refusal(each, inputs.wanted, first) for each in planned))
 
 
-def step_quorum_refusal(planned: PlannedStep, wanted: ClusterSpec) -> Refusal | None:
+def step_quorum_refusal(
+    planned: PlannedStep, wanted: ClusterSpec, first: UpgradeFirst | None = None
+) -> Refusal | None:
     """Return the refusal of one step if it is unsafe for the quorum, or None.
 
     The proof counts only on members that are reached directly: only those are asked again before
@@ -209,9 +213,8 @@ def step_quorum_refusal(planned: PlannedStep, wanted: ClusterSpec) -> Refusal | 
     """
     known = planned.relies_on
     reached = known.directly_reached
-    refusal = first_broken_rule(
-        PlannedStep(planned.step, reached, planned.leaves.directly_reached), known, wanted
-    )
+    proved = PlannedStep(planned.step, reached, planned.leaves.directly_reached)
+    refusal = first_broken_rule(proved, known, wanted, MemberWays(wanted.manager, first))
     if not known.out_of_reach or not known.quorum.holds:
         return refusal
     if isinstance(planned.step, RemoveMember) and known.standing_of(planned.step.member).has_failed:
@@ -220,7 +223,7 @@ def step_quorum_refusal(planned: PlannedStep, wanted: ClusterSpec) -> Refusal | 
 
 
 def first_broken_rule(
-    planned: PlannedStep, known: Membership, wanted: ClusterSpec
+    planned: PlannedStep, known: Membership, wanted: ClusterSpec, ways: MemberWays
 ) -> Refusal | None:
     """Apply the rules for quorum and learners to one step, and return the first refusal, or None.
 
@@ -234,7 +237,7 @@ def first_broken_rule(
         return None  # only asked for explicitly, by the commands whose purpose it is
     if Trait.NEEDS_MAJORITY in planned.step.traits and not before.holds:
         can_recover = wanted.has_hosts or wanted.manager.owns_members
-        recovery = LOST_QUORUM.command if can_recover else RESTORE_ELSEWHERE
+        recovery = ways.to(LOST_QUORUM.command) if can_recover else RESTORE_ELSEWHERE
         return Refusal(
             f"Cannot {planned.step.title}: the cluster has no quorum.",
             f"{short_of(known.quorum)}.",
@@ -270,7 +273,7 @@ def first_broken_rule(
         return Refusal(
             f"Cannot {planned.step.title}: it is the last voter.",
             "A cluster needs at least one voter.",
-            Remedy("Add another member first:", Command("member add NAME HOST")),
+            Remedy("Add another member first:", ways.to(Command("member add NAME HOST"))),
             "I2",
         )
     if risk is QuorumRisk.NO_MARGIN:

@@ -77,7 +77,7 @@ def bypass_refusals(inputs: PlanningInput) -> Iterator[Refusal]:
                 f"With {HTTP_URLS}, this release does not check them on its gRPC port (GHSA-3wh4-j44w-pg92).",
                 Remedy(
                     "Remove that option from the cluster file and apply it, or upgrade first:",
-                    Command("upgrade {}", fixed),
+                    wanted.manager.way_to(Command("upgrade {}", fixed)),
                 ),
                 "REF-066",
             )

@@ -124,8 +124,9 @@ def overwritten_release_refusals(inputs: PlanningInput) -> Iterator[Refusal]:
         if not has_release and is_as_found(wanted, inputs.observed.reachable[name]):
             run = recorded_run(inputs, name)
             is_known = run and str(run.release).startswith(f"{data.version}.")
-            back = Command("upgrade {}", run.release if run and is_known else data.version)
-            back = back.plus("--etcd-dir DIR" if isinstance(wanted.source, Directory) else "")
+            release = run.release if run and is_known else data.version
+            directory = "--etcd-dir DIR" if isinstance(wanted.source, Directory) else ""
+            back = wanted.manager.way_to(Command("upgrade {}", release).plus(directory))
             what = f"{name} has etcd {data.own_release}, which cannot use data of {data.version}."
             why = f"It must start with the release of its data before it gets {wanted.version}."
             yield Refusal(what, why, Remedy("Install that first:", back), "I19")
@@ -148,9 +149,9 @@ def missing_release_refusals(inputs: PlanningInput) -> Iterator[Refusal]:
                 f"It must start once more with that release before it is upgraded to {inputs.wanted.version}.",
                 Remedy(
                     f"Go back to etcd {run.release}:",
-                    Command("upgrade {}", run.release),
+                    inputs.wanted.manager.way_to(Command("upgrade {}", run.release)),
                     "Then upgrade:",
-                    Command("upgrade {}", inputs.wanted.version),
+                    inputs.wanted.manager.way_to(Command("upgrade {}", inputs.wanted.version)),
                 ),
                 "I19",
                 members=(name,),

@@ -29,10 +29,10 @@ from etcdpilot.model.next_step import USE_REPAIR
 from etcdpilot.model.plans.plans import PlanningInput, Refusal
 from etcdpilot.model.sentences import listed
 from etcdpilot.model.spec.cluster import ClusterSpec, Directory
+from etcdpilot.model.state.member_ways import UpgradeFirst
 from etcdpilot.model.state.membership import MemberState
 from etcdpilot.model.state.observation import Observation
 from etcdpilot.model.state.recorded_state import LastRun
-from etcdpilot.model.state.upgrade_first import UpgradeFirst
 from etcdpilot.model.steps.release_steps import (
     CancelDowngrade,
     CheckOldRelease,
@@ -237,7 +237,7 @@ def command(wanted: ClusterSpec, release: Version) -> Advice:
     """
     named = isinstance(wanted.source, Directory) and not wanted.abilities.runs_binaries_in_place
     directory = "--etcd-dir DIR" if named else ""
-    return Remedy(Command("upgrade {}", release).plus(directory))
+    return wanted.manager.way_to(Command("upgrade {}", release).plus(directory))
 
 
 def step_to(wanted: ClusterSpec, line: Line, change: str) -> Advice:
@@ -344,7 +344,9 @@ def v2_refusals(inputs: PlanningInput, target: Version) -> Iterator[Refusal]:
             Remedy(
                 f"Set the cluster file back to etcd {now[older[0]]} with `enable-v2: true`, if it differs. Then this "
                 "command says how to move the v2 keys, and turns the API off:",
-                Command("upgrade {}", target).option("--etcd-dir", directory),
+                inputs.wanted.manager.way_to(
+                    Command("upgrade {}", target).option("--etcd-dir", directory)
+                ),
             ),
             "I20",
         )

@@ -11,10 +11,9 @@ from etcdpilot.model.reports.kept_copies import label_of, short_name, split_name
 from etcdpilot.model.reports.way_back import way_to_cancel
 from etcdpilot.model.sentences import listed
 from etcdpilot.model.spec.cluster import ClusterSpec
+from etcdpilot.model.state.member_ways import UPGRADE_FIRST, upgrade_first
 from etcdpilot.model.state.restore_record import V2_IS_MISSING, RestoreSource
-from etcdpilot.model.state.upgrade_first import UPGRADE_FIRST
 from etcdpilot.planning.checks.certificate_needs import authority_steps
-from etcdpilot.planning.checks.learner_checks import upgrade_first
 from etcdpilot.planning.checks.scattered import moved_members
 from etcdpilot.planning.checks.stops import with_deleted_data
 from etcdpilot.planning.checks.version_checks import serving_v2
@@ -153,7 +152,7 @@ def lost_member_warnings(inputs: RestoreInput) -> Iterator[Advice]:
     elif lost:
         yield (
             f"The cluster continues without {listed(lost)}. When you have a new machine:\n      "
-            + Command("member replace {} HOST", lost[0])
+            + inputs.wanted.manager.as_typed(Command("member replace {} HOST", lost[0]))
         )
 
 

@@ -69,7 +69,7 @@ def member_start_plan(inputs: PlanningInput, names: tuple[str, ...]) -> Plan:
     refusals = list(unreachable_refusals(frozenset(names), observed))
     for name, why in lost_data(inputs).items():
         if name in names:
-            refusals.append(lost_refusal(wanted, wanted.member(name), why, observed))
+            refusals.append(lost_refusal(inputs, wanted.member(name), why))
     start = StartMembers(tuple(name for name in names if name in observed.membership.unusable))
     if refusals or not start.members:
         return plan_of(inputs, () if refusals else enable_steps(inputs), refusals)

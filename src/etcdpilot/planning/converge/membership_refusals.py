@@ -13,6 +13,7 @@ from etcdpilot.model.next_step import USE_REPAIR
 from etcdpilot.model.plans.plans import PlanningInput, Refusal
 from etcdpilot.model.spec.cluster import MemberSpec
 from etcdpilot.model.state.member_state import described, majority
+from etcdpilot.model.state.member_ways import ways_for
 from etcdpilot.model.state.membership import MemberState
 from etcdpilot.model.steps.member_steps import RemoveMember, StartLearner
 from etcdpilot.model.steps.steps import Step
@@ -223,7 +224,7 @@ def moved_member_refusals(inputs: PlanningInput) -> Iterator[Refusal]:
                 "or replace the member with a new one.",
                 Remedy(
                     "To replace it, restore its old host in the cluster file, then run:",
-                    Command("member replace {} {}", member.name, member.host),
+                    ways_for(inputs).to(Command("member replace {} {}", member.name, member.host)),
                     instruct(
                         f"To move it, stop it, copy {place} to the new host, and run this again.",
                         Act.STOP,
@@ -313,7 +314,9 @@ def only_voter_refusals(inputs: PlanningInput) -> Iterator[Refusal]:
                 "It would have to leave before the new one can start there, and all data would be lost.",
                 Remedy(
                     "Add another member first:",
-                    Command("member add NAME").plus("HOST" if needs_host else ""),
+                    ways_for(inputs).to(
+                        Command("member add NAME").plus("HOST" if needs_host else "")
+                    ),
                 ),
                 "I2",
             )
@@ -388,7 +391,7 @@ def reduced_redundancy_refusal(member: MemberSpec, inputs: PlanningInput) -> Ref
     if inputs.wanted.abilities.needs_host:
         opening = Remedy(
             "Replace it on another host:",
-            Command("member replace {} HOST", member.name),
+            ways_for(inputs).to(Command("member replace {} HOST", member.name)),
             "Or accept",
         )
     to_keep = ""
@@ -400,7 +403,9 @@ def reduced_redundancy_refusal(member: MemberSpec, inputs: PlanningInput) -> Ref
         f"{tolerated} failures meanwhile.",
         Remedy(
             opening + " the lower fault tolerance:",
-            Command("member replace {} --allow-reduced-redundancy", member.name, again=True),
+            ways_for(inputs).to(
+                Command("member replace {} --allow-reduced-redundancy", member.name, again=True)
+            ),
             to_keep,
         ),
         "I3",

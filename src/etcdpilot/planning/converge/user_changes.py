@@ -309,7 +309,10 @@ def release_refusals(wanted: ClusterSpec) -> Iterator[Refusal]:
         yield Refusal(
             f"Clients could not work with etcd {wanted.version} once authentication is enabled.",
             "This release shows the member list only to root, and clients such as Patroni need it.",
-            Remedy("Upgrade to a newer release first:", Command("upgrade VERSION")),
+            Remedy(
+                "Upgrade to a newer release first:",
+                wanted.manager.way_to(Command("upgrade VERSION")),
+            ),
             "REF-029",
         )
 

@@ -18,7 +18,6 @@ from msgspec import Struct
 from etcdpilot.etcd.cluster_connection import ClientConfig, ClusterConnection, TlsCredentials
 from etcdpilot.hosts.cluster_hosts import ClusterHosts, hosts_of
 from etcdpilot.libs.identifiers import as_hex, cluster_id, member_id
-from etcdpilot.model.advice import Remedy
 from etcdpilot.model.errors import EtcdpilotError, Problem, SpecError
 from etcdpilot.model.spec.cluster import (
     ClientAccess,
@@ -227,7 +226,6 @@ async def open_through(
     try:
         yield ClusterContext(wanted, state, hosts, connection, FromFile(written, warnings))
     except EtcdpilotError as error:
-        error.advice = Remedy(wanted.manager.corrected(error.advice))
         error.failed_logins = hosts.failed_logins
         raise
     finally:
@@ -313,12 +311,7 @@ async def open_without_records(
             connection,
             FromMembers(config, identity),
         )
-        try:
-            yield context
-        except EtcdpilotError as error:
-            if needs_members:
-                error.advice = Remedy(wanted.manager.corrected(error.advice))
-            raise
+        yield context
 
 
 def keep_assumed(context: ClusterContext, command: str) -> None:

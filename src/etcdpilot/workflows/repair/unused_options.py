@@ -43,7 +43,7 @@ def require_hosts_placed(repair: Repair, platform: RepairPlatform, run: RepairRu
             why="Nothing was changed for the lost members.",
             remedy=Remedy(
                 "Run this without --new-host. Then install etcd there, and add each member:",
-                Command("member add NAME HOST"),
+                evidence.manager.way_to(Command("member add NAME HOST")),
                 managed,
             ),
             code=OPTION_NOT_HONOURED,

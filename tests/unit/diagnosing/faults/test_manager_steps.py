@@ -32,7 +32,7 @@ from tests.unit.rancher_servers import Server, follow
 
 VOLUME = MemberVolume("m2", "m2", "disk-m2")
 CHART = InPods(workload="statefulset/m", joins_itself=True, volumes=(VOLUME,))
-NO_STEPS = {"copying", "with_caveat", "through_adoption", "new_volume", "restore_of"}
+NO_STEPS = {"copying", "with_caveat", "through_adoption", "new_volume", "restore_of", "way_to"}
 
 
 def all_steps(manager):
@@ -46,8 +46,8 @@ def all_steps(manager):
                 name,
                 steps(("m2",) if name == "rejoining" else "m2") if callable(steps) else steps,
             )
-    yield "of a rule", manager.corrected(Remedy(manager.stop, manager.resume))
-    yield "around a salvage", manager.corrected(Remedy(manager.stop, manager.after_repair))
+    yield "of a rule", manager.with_caveat(Remedy(manager.stop, manager.resume))
+    yield "around a salvage", manager.with_caveat(Remedy(manager.stop, manager.after_repair))
 
 
 @pytest.mark.parametrize(

@@ -9,6 +9,7 @@ from etcdpilot.model.etcd.releases import RECOMMENDED
 from etcdpilot.model.etcd.versions import Version
 from etcdpilot.model.knowledge import Known
 from etcdpilot.model.spec.cluster import HostKind
+from etcdpilot.model.state.member_ways import gone_for_good
 from etcdpilot.model.state.observation import StoredData
 from etcdpilot.model.state.recorded_state import LastRun
 from etcdpilot.model.steps.member_steps import AddLearner, RemoveMember
@@ -242,10 +243,11 @@ def test_a_learner_needs_voters_that_are_known_to_support_it(releases, states, r
 
 
 def test_only_members_without_reachable_data_are_gone_for_good():
-    assert learner_checks.gone_for_good(
-        inputs(None, stopped(data=NO_DATA), stopped(), None, states="dddd")
-    ) == (A, B)
-    assert learner_checks.gone_for_good(inputs(None)) == ()
+    assert gone_for_good(inputs(None, stopped(data=NO_DATA), stopped(), None, states="dddd")) == (
+        A,
+        B,
+    )
+    assert gone_for_good(inputs(None)) == ()
 
 
 @pytest.mark.parametrize(

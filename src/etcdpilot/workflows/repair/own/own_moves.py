@@ -408,9 +408,9 @@ class OwnMoves(PlatformMoves):
         if held and (is_blocked or not members.quorum.holds):
             ready = [name for name in held if picture.member(name).may_have_data]
             if ready:
-                start = Command("member start {}", ready)
+                start = Remedy(Command("member start {}", ready))
             else:
-                start = Command("member replace {}", held[0])
+                start = self.inputs.wanted.manager.way_to(Command("member replace {}", held[0]))
             yield ManualTask(cause, Remedy("End the maintenance first:", start))
         elif faults or is_blocked:
             cause = cause if is_blocked else faults[0]

@@ -1,4 +1,7 @@
-"""How a cluster whose release has no learners gets a new member.
+"""How a cluster gets a new member or another release: by our command, or by other steps.
+
+Whoever advises `member add`, `member replace` or `upgrade` asks `MemberWays`, so no rule and no
+planner has to know the manager of the members, or their release.
 
 etcd before 3.4 ignores the request for a learner and adds a voter. That voter counts for the quorum
 before it has started. So such a cluster is upgraded first, which needs all its members.
@@ -8,16 +11,23 @@ By hand, a lost member rejoins as a voter instead, if the others are a quorum wi
 from __future__ import annotations
 
 from collections.abc import Iterable, Mapping
-from functools import partial
+from copy import replace
+from typing import TYPE_CHECKING
 
 from msgspec import Struct, field
 
 from etcdpilot.model.advice import Act, Advice, Command, Placeholder, Remedy, Word, instruct
 from etcdpilot.model.etcd.answers import MemberEntry
+from etcdpilot.model.etcd.capabilities import without_learners
 from etcdpilot.model.etcd.releases import OLDEST_LINE, OLDEST_TO_UPGRADE, lines_up_to
 from etcdpilot.model.etcd.versions import Version
+from etcdpilot.model.facts import Ailment, Fix
 from etcdpilot.model.spec.cluster import ClusterSpec, Directory
+from etcdpilot.model.spec.managers import Manager
 from etcdpilot.model.state.membership import Membership, MemberState, quorum_risk
+
+if TYPE_CHECKING:
+    from etcdpilot.model.plans.plans import PlanningInput
 
 UPGRADE_FIRST = "The upgrade comes first, because etcd before 3.4 has no learners."
 AS_VOTER = (
@@ -61,7 +71,7 @@ class UpgradeFirst(Struct, frozen=True):
         return Remedy(
             *(Command("member remove {}", name) for name in gone),
             *self.upgrade(),
-            *(Command("member add {}", name, final=True).plus(host) for name in names),
+            *(Command("member add {}", name).plus(host) for name in names),
         )
 
     def as_voter(self, name: Word, *, moves: bool = False) -> Remedy:
@@ -116,34 +126,76 @@ class UpgradeFirst(Struct, frozen=True):
             ours,
         )
 
-    def corrected(self, advice: Advice) -> Advice:
-        """The advice, with these steps in place of each command that adds a member."""
-        if not any(map(adds_member, Remedy(advice).commands)):
-            return advice
-        has_own_steps = any(each.act is Act.SET_ASIDE for each in Remedy(advice).actions)
-        advice = Remedy(advice).expanding(partial(self._rejoin_for, has_own_steps=has_own_steps))
-        if not any(map(adds_member, advice.commands)):
-            return advice
-        return Remedy(advice.expanding(self._steps_for), UPGRADE_FIRST)
-
-    def _rejoin_for(self, command: Command, *, has_own_steps: bool) -> Remedy | None:
-        if command.verb != "member replace" or not command.arguments:
+    def steps_for(self, command: Command) -> Remedy | None:
+        """Return what takes the place of a command that adds a member. None for any other."""
+        name, host = command.arguments[:1], command.arguments[1:]
+        if command.verb == "member add":
+            return Remedy(self.steps(name), UPGRADE_FIRST)
+        if command.verb != "member replace":
             return None
-        name, *host = command.arguments
-        steps = self.as_voter(name, moves=bool(host))
-        return Remedy(steps, None if has_own_steps else START_EMPTY.on(name)) if steps else None
-
-    def _steps_for(self, command: Command) -> Remedy | None:
-        if not adds_member(command):
-            return None
-        name = command.arguments[:1]
-        return self.steps(name, name if command.verb == "member replace" else ())
+        if rejoin := self.as_voter(name[0], moves=bool(host)):
+            return Remedy(rejoin, START_EMPTY.on(*name))
+        return Remedy(self.steps(name, name), UPGRADE_FIRST)
 
 
-def adds_member(command: Command) -> bool:
-    return command.verb in ("member add", "member replace") and not command.final
+class MemberWays(Struct, frozen=True):
+    """Gives the advice that works for one cluster. `first` is None if its release has learners."""
+
+    manager: Manager
+    first: UpgradeFirst | None = None
+
+    def steps_for(self, command: Command) -> Remedy | None:
+        """Return what takes the place of a command of etcdpilot. None if it works as it is."""
+        steps = self.manager.steps_for(command)
+        return self.first.steps_for(command) if self.first and not steps else steps
+
+    def to(self, command: Command) -> Remedy:
+        """Return the lines that do what this command is for."""
+        return self.steps_for(command) or Remedy(self.manager.as_typed(command))
+
+    def after(self, text: str, command: Command) -> Remedy:
+        """Return the text with the command on the same line, or else with the steps below it."""
+        if steps := self.steps_for(command):
+            return Remedy(text, steps)
+        return text + " " + self.manager.as_typed(command)
+
+    def fix(self, ailment: Ailment, purpose: str) -> Fix:
+        """State a fault for a finding, with the way to its cure."""
+        return Fix(self.after(purpose + ":", ailment.command), ailment=ailment)
+
+    def from_catalog(self, todo: Advice) -> Remedy:
+        """Return the advice for an entry of the catalogue, which is written for any cluster."""
+        return Remedy(todo).expanding(self.steps_for).replacing(self.manager.as_typed)
 
 
-def workable(advice: Advice, first: UpgradeFirst | None) -> Advice:
-    """The advice as it works for this cluster. `first` is None if it has learners."""
-    return first.corrected(advice) if first else advice
+def ways_for(inputs: PlanningInput) -> MemberWays:
+    """Return the ways of the cluster for which a plan is made."""
+    return MemberWays(inputs.wanted.manager, upgrade_first(inputs))
+
+
+def gone_for_good(inputs: PlanningInput) -> tuple[str, ...]:
+    """Name the cluster file's voters that are down, on a host that is unreachable or empty."""
+    hosts = inputs.observed.reachable
+    return tuple(
+        name
+        for name, state in inputs.observed.membership.states
+        if state is MemberState.DOWN
+        and name in inputs.wanted.names
+        and not (name in hosts and hosts[name].data.has_member)
+    )
+
+
+def upgrade_first(inputs: PlanningInput) -> UpgradeFirst | None:
+    """Return how to upgrade if a member's etcd is too old for learners (before 3.4), or None.
+
+    If no member answers, the release in the cluster file decides.
+    """
+    running = [status.version for status in inputs.observed.etcd.answers.values()]
+    oldest = without_learners(running or [str(inputs.wanted.version)])
+    return advice_for_release(oldest, inputs) if oldest else None
+
+
+def advice_for_release(oldest: Version, inputs: PlanningInput) -> UpgradeFirst:
+    """Gather what the advice to upgrade from this old release needs to know of the cluster."""
+    advice = UpgradeFirst.of(inputs.wanted, oldest, gone_for_good(inputs))
+    return replace(advice, members=inputs.observed.membership, entries=inputs.entries)
