@@ -17,7 +17,7 @@ from click.exceptions import Abort, ClickException, Exit, NoSuchOption
 from etcdpilot import __version__
 from etcdpilot.console import conventions
 from etcdpilot.console.conventions import require_no_secrets
-from etcdpilot.console.groups import SuggestingGroup
+from etcdpilot.console.groups import SuggestingGroup, commands_in
 from etcdpilot.console.interrupts import CTRL_C
 from etcdpilot.etcd.transport.probe_deadlines import probe_scale
 from etcdpilot.files.permissions import leave_shared_cache
@@ -27,7 +27,7 @@ from etcdpilot.model.reports.progress import DownloadProgress, listener, report,
 if TYPE_CHECKING:
     from click.shell_completion import CompletionItem
 
-COMPATIBILITY = "In place of other tools"
+COMPATIBILITY, OTHERS = "In place of other tools", "Other commands"
 
 # In the order of `--help`. Command: (the module that defines this name, one line of help).
 MAIN_SECTIONS = {
@@ -62,7 +62,7 @@ MAIN_SECTIONS = {
         "env": ("cli.env", "Print the environment variables for etcdctl."),
     },
 }
-# `help` shows these too.
+# `help` shows these too. A file in cli/ needs no line here: without one, it follows under OTHERS.
 SECTIONS = MAIN_SECTIONS | {
     "Look closer": {
         "top": ("features.top.command", "Watch members, requests and writes live."),
@@ -101,13 +101,20 @@ ADDED_TO = {
 LIKE_CFSSL = ("pki gencert", "Issue certificates like cfssl. `pki --help` lists four more.")
 
 
+@cache
+def unlisted() -> dict[str, tuple[str, str]]:
+    """Make a line like those of SECTIONS for each file in cli/ that has none."""
+    commands = commands_in("etcdpilot.cli", skip={*VERBS, "main"})
+    return {str(x.name): (f"cli.{x.name}", x.get_short_help_str(limit=400)) for x in commands}
+
+
 class LazyGroup(SuggestingGroup):
     """Imports the module of a command when it is used. Its short help is in SECTIONS."""
 
     context_class = conventions.CommandContext
 
     def list_commands(self, ctx: click.Context) -> list[str]:
-        return list(VERBS)
+        return [*VERBS, *unlisted()]
 
     def parse_args(self, ctx: click.Context, args: list[str]) -> list[str]:
         if not ctx.resilient_parsing:
@@ -133,9 +140,9 @@ class LazyGroup(SuggestingGroup):
         return super().resolve_command(ctx, args)
 
     def get_command(self, ctx: click.Context, cmd_name: str) -> click.Command | None:
-        if cmd_name not in VERBS:
+        if cmd_name not in VERBS and cmd_name not in unlisted():
             return None
-        module, _ = VERBS[cmd_name]
+        module, _ = VERBS.get(cmd_name) or unlisted()[cmd_name]
         command: click.Command = getattr(import_module(f"etcdpilot.{module}"), cmd_name)
         for each in ADDED_TO.get(cmd_name, ()):
             import_module(f"etcdpilot.{each}").add_to(command)
@@ -151,7 +158,7 @@ class LazyGroup(SuggestingGroup):
         """Complete commands without importing them. click would import all, to get their help."""
         from click.shell_completion import CompletionItem
 
-        found = [CompletionItem(name, help=text) for name, (_, text) in VERBS.items()]
+        found = [CompletionItem(x, help=text) for x, (_, text) in (VERBS | unlisted()).items()]
         options = click.Command.shell_complete(self, ctx, incomplete)
         return [each for each in found if each.value.startswith(incomplete)] + options
 
@@ -162,7 +169,10 @@ class LazyGroup(SuggestingGroup):
         formatter.write_usage("etcdpilot", "[OPTIONS] COMMAND …")
         width = max(map(len, (*VERBS, LIKE_CFSSL[0])))
         is_whole = ctx.meta.get(conventions.WHOLE_HELP)
-        for title, commands in (SECTIONS if is_whole else MAIN_SECTIONS).items():
+        sections = SECTIONS if is_whole else MAIN_SECTIONS
+        if is_whole and unlisted():
+            sections = sections | {OTHERS: unlisted()}
+        for title, commands in sections.items():
             with formatter.section(title):
                 rows = [(name, text) for name, (_, text) in commands.items()]
                 rows += [LIKE_CFSSL] if title == COMPATIBILITY else []

@@ -2,7 +2,9 @@
 
 import math
 import re
+from collections.abc import Container
 from functools import partial
+from importlib import import_module
 from pathlib import Path
 from typing import Any
 
@@ -69,17 +71,17 @@ class SuggestingGroup(click.Group):
         self, ctx: click.Context, args: list[str]
     ) -> tuple[str | None, click.Command | None, list[str]]:
         name = args[0]
-        known = self.list_commands(ctx)
-        if name not in known and SYNONYMS.get(name) in known:
-            name = SYNONYMS[name]
+        if name in SYNONYMS and not self.get_command(ctx, name):
+            name = SYNONYMS[name] if self.get_command(ctx, SYNONYMS[name]) else name
             args = [name, *args[1:]]
-        if name in known or name.startswith("-") or ctx.resilient_parsing:
+        if self.get_command(ctx, name) or name.startswith("-") or ctx.resilient_parsing:
             resolved, command, typed = super().resolve_command(ctx, args)
             words = ctx.meta[TYPED] = in_own_words(command, typed) if command else typed
             ctx.meta[FILE_HINT] = short_file_hint(command, words) if command else ""
             return resolved, command, list(words)
         from etcdpilot.clusterfile.file_problems import did_you_mean
 
+        known = self.list_commands(ctx)
         found = self.find(ctx, (name,)) or self.find(ctx, OTHER_NAMES.get(name, ()))
         hint = f" Did you mean {' or '.join(found)}?" if found else did_you_mean(name, known)
         if name in OF_AUTH and ctx.parent is None:
@@ -129,6 +131,14 @@ class Verbs(SuggestingGroup):
         for title, each in rows.items():
             with formatter.section(title):
                 formatter.write_dl(each)
+
+
+def commands_in(package: str, *, skip: Container[str] = ()) -> list[click.Command]:
+    """Import the command that each file of a package is named after, except those to `skip`."""
+    from pkgutil import iter_modules  # `status` and `--help` do without it
+
+    names = (each.name for each in iter_modules(import_module(package).__path__))
+    return [getattr(import_module(f"{package}.{x}"), x) for x in names if x not in skip]
 
 
 def spelling_of(parameter: click.Parameter) -> str:

@@ -30,7 +30,8 @@ def examples_of(ctx: click.Context) -> list[str]:
 
 
 def examples_text(ctx: click.Context) -> str:
-    return "\n  ".join(["\nExamples:", *examples_of(ctx)])
+    examples = examples_of(ctx)
+    return "\n  ".join(["\nExamples:", *examples]) if examples else ""
 
 
 def short_help(ctx: click.Context) -> str:

@@ -6,7 +6,7 @@ import click
 import pytest
 from click.testing import CliRunner
 
-from etcdpilot.cli.main import VERBS, main
+from etcdpilot.cli.main import VERBS, main, unlisted
 from etcdpilot.console.groups import in_own_words, spelling_of
 from tests.support.commands_by_effect import LOOKING
 from tests.support.commands_by_output import WITHOUT_JSON, every_command
@@ -40,7 +40,7 @@ def test_the_main_help_is_short_and_begins_with_status_doctor_and_repair():
 
 def test_help_and_completion_know_all_commands():
     completed = [each.value for each in main.shell_complete(click.Context(main), "")]
-    assert listed_by("help")[1] == completed == list(VERBS)
+    assert listed_by("help")[1] == completed == [*VERBS, *unlisted()]
     assert {"recover", "confd"} <= set(completed)
 
 

@@ -20,7 +20,7 @@ import pytest
 from click.testing import CliRunner
 
 import etcdpilot
-from etcdpilot.cli.main import VERBS
+from etcdpilot.cli.main import VERBS, unlisted
 from etcdpilot.model.steps.steps import Step
 from lab.support.extent import LONG
 from lab.support.paths import ROOT
@@ -116,7 +116,7 @@ def test_every_command_has_help():
 def test_every_file_in_cli_is_named_after_its_command():
     """A subcommand is in the file of its group, or in its own file in the folder of the group."""
     files = {"cli", "cli.main"}
-    for verb, (module, _) in VERBS.items():
+    for verb, (module, _) in (VERBS | unlisted()).items():
         if module.startswith("features."):
             continue
         assert module == f"cli.{verb}"
@@ -130,6 +130,32 @@ def test_every_file_in_cli_is_named_after_its_command():
     for path in (PACKAGE / "cli").rglob("*.py"):
         module = ".".join(path.relative_to(PACKAGE).with_suffix("").parts)
         assert module.removesuffix(".__init__") in files, f"{path} has no command"
+
+
+NEW_COMMAND = '''
+import click
+
+@click.command()
+def hello():
+    """Greet the reader."""
+    click.echo("Hello.")
+'''
+
+
+@pytest.mark.parametrize("group", [[], ["check"]], ids=["alone", "in a group"])
+def test_a_new_command_takes_one_file(tmp_path, group):
+    def run(*words):
+        command = [sys.executable, "-m", "etcdpilot", *words]
+        return subprocess.check_output(command, cwd=tmp_path, text=True)
+
+    copy = tmp_path / "etcdpilot"
+    shutil.copytree(PACKAGE / "cli", copy / "cli")
+    for each in PACKAGE.iterdir():
+        if each.name not in ("cli", "__pycache__"):
+            (copy / each.name).symlink_to(each)
+    copy.joinpath("cli", *group, "hello.py").write_text(NEW_COMMAND)
+    assert run(*group, "hello") == "Hello.\n"
+    assert re.search(r"hello +Greet the reader\.", run("help", *group))
 
 
 def test_every_file_in_applying_is_reached_from_the_steps():

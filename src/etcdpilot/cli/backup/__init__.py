@@ -3,37 +3,9 @@ cluster."""
 
 import click
 
-from etcdpilot.cli.backup import (
-    collect,
-    diff,
-    drill,
-    list_,
-    prune,
-    save,
-    schedule,
-    show,
-    sign,
-    stream,
-    verify,
-)
-from etcdpilot.console.groups import Verbs
+from etcdpilot.console.groups import Verbs, commands_in
 
 
-@click.group(
-    cls=Verbs,
-    commands=[
-        collect.collect,
-        diff.diff,
-        drill.drill,
-        list_.list_,
-        prune.prune,
-        save.save,
-        schedule.schedule,
-        show.show,
-        sign.sign,
-        stream.stream,
-        verify.verify,
-    ],
-)
+@click.group(cls=Verbs, commands=commands_in(__name__))
 def backup() -> None:
     """Save, record, check, inspect and delete backups."""

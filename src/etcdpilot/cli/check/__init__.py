@@ -2,10 +2,9 @@
 
 import click
 
-from etcdpilot.cli.check import hosts, perf
-from etcdpilot.console.groups import Verbs
+from etcdpilot.console.groups import Verbs, commands_in
 
 
-@click.group(cls=Verbs, commands=[hosts.hosts, perf.perf])
+@click.group(cls=Verbs, commands=commands_in(__name__))
 def check() -> None:
     """Measure hosts before they run a cluster, or the speed of a running cluster."""

@@ -2,10 +2,9 @@
 
 import click
 
-from etcdpilot.cli.recover import data, nospace, password, quorum
-from etcdpilot.console.groups import Verbs
+from etcdpilot.console.groups import Verbs, commands_in
 
 
-@click.group(cls=Verbs, commands=[data.data, nospace.nospace, password.password, quorum.quorum])
+@click.group(cls=Verbs, commands=commands_in(__name__))
 def recover() -> None:
     """Recover from a lost quorum, damaged data, a full database or a lost password."""

@@ -2,10 +2,9 @@
 
 import click
 
-from etcdpilot.cli.upkeep import accept, install, run, status
-from etcdpilot.console.groups import Verbs
+from etcdpilot.console.groups import Verbs, commands_in
 
 
-@click.group(cls=Verbs, commands=[install.install, run.run, status.status, accept.accept])
+@click.group(cls=Verbs, commands=commands_in(__name__))
 def upkeep() -> None:
     """Renew certificates, back up, defragment and check a cluster, by hand or with a timer."""
