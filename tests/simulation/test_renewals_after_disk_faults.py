@@ -35,5 +35,5 @@ def test_no_renewal_lets_them_elect_a_leader_and_the_advice_keeps_the_newer_data
     for member in (1, 2):
         act(user, Action("stop", member))
     assert "repair --yes --member etcd-0" in must(user, "repair --yes", 3)
-    assert "restored and verified" in user.type("repair --yes --member etcd-0").text
+    assert "rebuilt and verified" in user.type("repair --yes --member etcd-0").text
     assert set(newest) <= set(keys_of(user))

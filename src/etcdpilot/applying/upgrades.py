@@ -66,7 +66,9 @@ async def save_with_new_cas(step: SaveSnapshot, context: StepContext) -> None:
             context.wanted.name,
             "The CAs are replaced, but not every backup store has a backup that names the new ones.",
             why=" ".join((*problems, "A restore from there could bring the former CAs back.")),
-            remedy=Remedy("On a machine where the store works, run:", Command("backup save")),
+            remedy=Remedy(
+                "On a machine where the backup store works, run:", Command("backup save")
+            ),
         )
     note_final_backup(context.state)
 

@@ -65,7 +65,7 @@ READ_AT_ONCE = 8
 DAMAGED, GIVEN_UP, SPARED = ".damaged", ".lost", ".spared"
 BACKUP_NAME = re.compile(r"[^/]+/(\d{8}T\d{6}Z)-(\d+)-[0-9a-f]{8}")
 INCOMPLETE = Fault(FaultKind.TRUNCATED, "its snapshot is missing or incomplete")
-ARCHIVED = Fault(FaultKind.ARCHIVED, "the store has moved it to a tier that is offline")
+ARCHIVED = Fault(FaultKind.ARCHIVED, "the backup store has moved it to a tier that is offline")
 HOST_SKEW = timedelta(minutes=5)  # between the timers of members, which run at the same time
 SNAPSHOT_ENDINGS = (".db", f".db{SEALED}")
 
@@ -288,7 +288,7 @@ def _judged(listings: Sequence[StoreListing]) -> StoredBackups:
     # Only the state can tell a lost backup from one that was interrupted, or never taken.
     for name in () if attribution.requested else (first.noted | last.noted) - read.keys():
         if may_be_newer(name, whole) or name in map(stem_of, bare):
-            damage[name] = Fault(FaultKind.MISSING, "its manifest is not in the store")
+            damage[name] = Fault(FaultKind.MISSING, "its manifest is not in the backup store")
     accepted = keyring.state.read(ACCEPTED_LOSSES) if keyring.state else ()
     return StoredBackups(
         tuple(whole),

@@ -313,7 +313,7 @@ class Attribution(Struct, frozen=True):
                 again.option("--lineage", option) if again else f"    --lineage {option}"
             )
         raise UnclearLineage(
-            "The store has separate histories of this cluster. Nothing was changed.",
+            "The backup store has separate histories of this cluster. Nothing was changed.",
             why="It was restored without its old members: after their loss, or as a clone while they went on.",
             remedy=Remedy(*choices),
         ).with_facts(topic="history", lineages=list(map(self.option_for, heads)))
@@ -354,7 +354,7 @@ class Attribution(Struct, frozen=True):
         named = {self.lineages[each] for each in selected if each in self.lineages}
         advice = "Add --lineage ID to say which one you mean."
         if names and not selected:
-            what = "The only match in the store is from another cluster with the same name."
+            what = "The only match in the backup store is from another cluster with the same name."
             advice += " For a restore, --of-another-cluster does too." if len(names) == 1 else ""
         elif len(named) > 1 and not self.is_certain:
             what = "The store has backups of several clusters with this name."

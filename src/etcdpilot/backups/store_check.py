@@ -65,7 +65,9 @@ async def check_backup(
     if fault == ARCHIVED:
         verdict, advice = archived, REHYDRATE
     elif manifest is None or manifest.manifest_name in stored.without_snapshot:
-        verdict = Verdict((fault or Fault(FaultKind.MISSING, "this store has no complete copy"),))
+        verdict = Verdict(
+            (fault or Fault(FaultKind.MISSING, "this backup store has no complete copy"),)
+        )
     else:
         proof = await proof_before_reading(store, manifest)
         try:

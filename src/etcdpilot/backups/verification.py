@@ -140,7 +140,9 @@ async def snapshot_named(
         if not is_named and found.manifest and stored.is_abandoned(timeline_of(found.manifest)):
             warnings.append(ABANDONED)
         if word == "latest" and stored.attribution.rivals:
-            warnings.append("The store also has a separate history, which may have newer data.")
+            warnings.append(
+                "The backup store also has a separate history, which may have newer data."
+            )
         newer = (each for each in stored.without_manifest if stem_of(each) > name)
         warnings += [f"{each} is newer, but has no manifest." for each in newer]
         yield replace(found, notes=(*found.notes, *(f"! {each}" for each in warnings)))

@@ -36,7 +36,7 @@ from etcdpilot.workflows.plan_files import applying_proposal, as_saved, read_pla
     "users",
     multiple=True,
     metavar="USER",
-    help="Give this user a new random password. Its consumers get it too; other programs are locked out.",
+    help="Give this user a new random password. Its consumers get it too; other clients are locked out.",
 )
 @shared(EVENTS, DIFF)
 @ALLOW_REDUCED_REDUNDANCY

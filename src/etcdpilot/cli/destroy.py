@@ -221,7 +221,7 @@ def kept_text(destroyed: Destroyed) -> Advice:
         "data, certificates and backups" if destroyed.contained else "CA keys, journal and backups"
     )
     if destroyed.way_back:
-        lines.append("  CA keys and journal: in the store of the state, as an earlier version")
+        lines.append("  CA keys and journal: in the state store, as an earlier version")
         what = "data and backups" if destroyed.contained else "backups"
     if destroyed.contained and destroyed.without_data:
         what = f"any remaining {what}"

@@ -147,8 +147,10 @@ def import_(call: Invocation, source: str) -> None:
 @click.argument("target", metavar="[FILE]", required=False)
 @shared(OUTPUT, DRY_RUN)
 def new_key(call: Invocation, target: str | None) -> None:
-    """Create a recovery key, and print its public key. Write this key into `backup.recovery-key` of
-    the cluster file. Every backup then includes an encrypted copy of the state directory.
+    """Create the recovery key, which opens the copy of the state in each backup.
+
+    Write the public key that it prints into `backup.recovery-key` of the cluster file. Every backup
+    then includes an encrypted copy of the state directory.
 
     The private key is written to FILE. It is an age key, so it also serves for
     `backup.encrypt-to`. Without FILE, the key is derived from a passphrase. The passphrase is

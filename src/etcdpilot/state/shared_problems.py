@@ -41,7 +41,7 @@ def described(version: StateVersion) -> str:
 def unreachable(error: EtcdpilotError) -> StateProblem:
     return StateProblem(
         StateFault.UNREACHABLE,
-        "The store of the shared state cannot be used.",
+        "The state store cannot be used.",
         why=f"{error.what} {error.why}".strip(),
         remedy=error.advice,
     )
@@ -59,7 +59,7 @@ def empty(url: str, *, has_copy: bool) -> StateProblem:
         why="The cluster file has `state.signed-by`, so a state was shared before.",
         remedy=Remedy(
             "Check `state.store` in the cluster file, and that a directory there is mounted.",
-            "If the store is new or was emptied, " + (here if has_copy else elsewhere),
+            "If the state store is new or was emptied, " + (here if has_copy else elsewhere),
         ),
     )
 
@@ -106,8 +106,8 @@ def not_signed(url: str) -> StateProblem:
     return StateProblem(
         StateFault.NOT_SIGNED,
         f"The state in {url} is not signed by the key in `state.signed-by`.",
-        why="Somebody who can write to the store may have put it there. Or it is from before a key was removed.",
-        remedy=Remedy(PULL, "Otherwise, find out who can write to the store.", REVERT),
+        why="Somebody who can write to the state store may have put it there. Or it is from before a key was removed.",
+        remedy=Remedy(PULL, "Otherwise, find out who can write to the state store.", REVERT),
     )
 
 
@@ -115,7 +115,7 @@ def rolled_back(
     url: str, stored: StateVersion, newer: StateVersion, copy: Path | None
 ) -> StateProblem:
     """`copy`: the last copy, if that is what has the newer version."""
-    seen = "This machine has seen" if copy else "The store also keeps"
+    seen = "This machine has seen" if copy else "The state store also keeps"
     lacks = "later changes of it" if stored.run == newer.run else described(newer)
     accept = Remedy(
         "If the state in the store is the right one, set the copy on this machine aside:",

@@ -96,7 +96,7 @@ def test_a_damaged_record_is_given_up_only_with_the_flag(
 
     advice = next(line for line in refused.splitlines() if "--accept-data-loss" in line)
     said = cluster.run(*shlex.split(advice)[1:], "--yes").out
-    assert "lacks writes" in " ".join(said.partition("is restored")[2].split())
+    assert "lacks writes" in " ".join(said.partition("is rebuilt")[2].split())
     assert recovered(cluster) == KEYS - 1 and "and verified" not in said
 
 

@@ -43,7 +43,7 @@ FOLDER = click.Path(file_okay=False, resolve_path=True)
     "--kept-copies/--no-kept-copies",
     "only_kept",
     default=None,
-    help="List only the kept copies, or only the store, and ask no host.",
+    help="List only the kept copies, or only the backup store, and ask no host.",
 )
 @click.option("--data-dir", type=FOLDER, help="List the kept copies of this data directory.")
 @click.option("--wal-dir", type=FOLDER, help="With --data-dir: the member's separate WAL.")

@@ -62,7 +62,7 @@ async def follow_the_file(call: Invocation, url: str | None) -> None:
         while True:
             await asyncio.sleep(FILE_SECONDS)
             if login_times(chosen.wanted) != logins and has_usable_logins(chosen):
-                log("The credentials of a store have changed.")
+                log("The credentials of a backup store have changed.")
                 return
             with suppress(OSError):
                 if seen == (seen := chosen.file.stat().st_mtime_ns):

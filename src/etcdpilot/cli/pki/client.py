@@ -38,7 +38,8 @@ PARTS = ("C", "ST", "L", "O", "OU")
 )
 @flag(
     "--without-user",
-    help="Leave out the common name. Clients that use etcd's HTTP API and log in with a password need this.",
+    help="For a client that logs in with a password over etcd's HTTP API: the certificate names no user, "
+    "because it has no CN. The client still has its user in etcd.",
 )
 @click.option(
     "--out",

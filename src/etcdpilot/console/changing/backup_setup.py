@@ -117,6 +117,6 @@ def closing_text(key_file: Path | None, file: Path) -> Advice:
     if key_file is None:
         return f"Commit {file}."
     return Remedy(
-        f"Commit {file}. Move {key_file} to a safe place, apart from this machine, the members and the store.",
+        f"Commit {file}. Move {key_file} to a safe place, apart from this machine, the members and the backup store.",
         "Whoever has it can read the backups and the CA keys. Without it, they are lost with this machine.",
     )

@@ -245,6 +245,8 @@ def counted(diagnosis: Diagnosis) -> str:
         return ", ".join((*counts, "a check has failed"))
     if is_data_uncompared(diagnosis.evidence):
         return f"{', '.join(counts) or 'no finding'}, but the members' data was not compared"
+    if health.overall is Overall.HEALTHY and times[Severity.WARNING]:
+        return f"healthy, with {', '.join(counts)}"  # or its ✓ would seem to praise them
     if counts:
         return ", ".join(counts)
     is_complete = all(each.reply is Reply.YES for each in health.answers.values())

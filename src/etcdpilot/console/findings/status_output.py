@@ -139,7 +139,7 @@ def backups_text(backups: Backups) -> str:
         return shown(text)
     newest = backups.newest
     line = f"{sign} newest verified backup: {briefly(backups.age)} old, revision {newest.revision}"
-    damage = "\n! a store has damaged or missing files; see: " + Command("backup verify")
+    damage = "\n! a backup store has damaged or missing files; see: " + Command("backup verify")
     return line + shown(damage) if backups.damage else line
 
 

@@ -21,6 +21,7 @@ from etcdpilot.console.groups import flag
 from etcdpilot.console.text import clean, wrapped
 from etcdpilot.model.advice import Advice, Command, Remedy
 from etcdpilot.model.reports.kept_copies import label_of
+from etcdpilot.model.reports.survivors import RECOVERIES
 from etcdpilot.model.sentences import listed
 from etcdpilot.model.spec.users import Login
 from etcdpilot.model.steps.restore_steps import RESCUED, PrepareData
@@ -111,11 +112,12 @@ def restore_outcome(cluster: Cluster, restore: Restore | None) -> RestoreOutcome
     losses = tuple(restore.source.accepted_loss) if restore else ()
     kept = tuple(restore.kept) if restore else ()
     unchecked = tuple(unchecked_in(restore)) if restore else ()
-    verdict = "restored and verified"
+    done = "rebuilt" if restore and restore.verb in RECOVERIES else "restored"
+    verdict = f"{done} and verified"
     if losses:
-        verdict = "restored, with the loss that you accepted"
+        verdict = f"{done}, with the loss that you accepted"
     elif unchecked:
-        verdict = "restored, but not all of its data could be checked"
+        verdict = f"{done}, but not all of its data could be checked"
     losses += unchecked
     if any(path.endswith(RESCUED) for _, path in kept):
         losses += (RESCUE_GAP,)

@@ -74,7 +74,7 @@ def not_copying(evidence: ClusterEvidence) -> Iterator[Finding]:
             CLUSTER,
             f"One of the two stores has received no recorded changes since {time_text(since)}.",
             noted.copy_trouble,
-            "Repair that store. The recorder then copies what is missing.",
+            "Repair that backup store. The recorder then copies what is missing.",
         )
 
 

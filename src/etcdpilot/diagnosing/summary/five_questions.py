@@ -263,8 +263,8 @@ def backups_answer(evidence: ClusterEvidence, findings: Sequence[Finding]) -> He
     facts = f"the newest verified backup is {age} old, at revision {newest.revision}{outdated}"
     if backups.newest_hash is None and not quorum_of(evidence).holds:
         # A mount can hang, so no store is read during an outage, when a wrong yes costs most.
-        return HealthAnswer.not_checked(f"no store is read without quorum; {facts}")
-    check = backups.newest_hash or HashCheck(HashResult.UNREAD, "no store was read")
+        return HealthAnswer.not_checked(f"no backup store is read without quorum; {facts}")
+    check = backups.newest_hash or HashCheck(HashResult.UNREAD, "no backup store was read")
     damage = [finding for finding in findings if finding.rule == DAMAGED_BACKUP]
     return answer_by_hash(check, newest.where, facts, damage)
 

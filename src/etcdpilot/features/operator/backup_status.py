@@ -46,7 +46,9 @@ async def write_backup_list(report: ResourceReport, cluster: Cluster) -> None:
         async with asyncio.timeout(scaled(LIST_SECONDS)):
             stored = await backups(store_of(wanted, cluster.state), wanted.name)
     except (EtcdpilotError, TimeoutError) as error:
-        why = error.what if isinstance(error, EtcdpilotError) else "The store does not answer."
+        why = (
+            error.what if isinstance(error, EtcdpilotError) else "The backup store does not answer."
+        )
         report.write({"backupListing": {**listing, "error": why[:LONGEST]}})
         return
     has_state = StateFolder(cluster.state).identity() is not None

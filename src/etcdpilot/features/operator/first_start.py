@@ -181,9 +181,9 @@ async def require_known_signer(name: ResourceName, survey: StoreSurvey, source: 
         return
     raise Refused(
         "The key that has signed the backups is not in `spec.backup.signed-by`.",
-        why="Whoever can write to the store could have forged them, so a key from there proves nothing.",
+        why="Whoever can write to the backup store could have forged them, so a key from there proves nothing.",
         remedy=Remedy(
-            "Add the `status.signer` of the lost resource. If you lack it, and trust the store:",
+            "Add the `status.signer` of the lost resource. If you lack it, and trust the backup store:",
             name.patch({"backup": {"signed-by": [*backup.keys.signed_by, signers[-1]]}}),
         ),
         code="BAK-015",

@@ -72,7 +72,7 @@ async def run_task(task: OnDemand, report: ResourceReport, cluster: Cluster) -> 
     try:
         if cluster.wanted.backup is None and task is not OnDemand.DIAGNOSE:
             remedy = Remedy("Add the section `backup`:", report.name.kubectl("edit"))
-            raise SpecError("The spec names no store for backups.", remedy=remedy)
+            raise SpecError("The spec names no backup store.", remedy=remedy)
         result = await WORK[task](report, cluster)
         entry |= {"done": asked, "result": for_reader(result, report.name)}
     except Busy:

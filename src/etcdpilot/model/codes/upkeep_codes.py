@@ -42,7 +42,7 @@ STORE_CODES: dict[str, Explanation] = {
         "The copy of the state cannot be verified",
         "No key in `backup.signed-by` has signed it, and no member is left that knows its CAs.",
         "Whoever has forged it could read and write all keys of the restored cluster.",
-        "If only your team can write to the store, add --trust-state-copy. For new CAs, add --without-state.",
+        "If only your team can write to the backup store, add --trust-state-copy. For new CAs, add --without-state.",
     ),
     "BAK-016": Explanation(
         "The cluster is behind its own backup",
@@ -54,12 +54,12 @@ STORE_CODES: dict[str, Explanation] = {
     "BAK-017": Explanation(
         "`latest` would skip other data",
         "A snapshot, a recording or a store may go further, dates contradict revisions, or a restore has undone writes.",
-        "Writes that the store has would be lost, or undone changes would return.",
+        "Writes that the backup store has would be lost, or undone changes would return.",
         "Name the backup or the moment. The message shows the choices.",
     ),
     "BAK-018": Explanation(
         "The restore would not keep the cluster's CAs",
-        "The store has a copy of the state that was not opened, or names later CAs than the state has. "
+        "The backup store has a copy of the state that was not opened, or names later CAs than the state has. "
         "Or the CAs are from an export, and the store that would name later ones cannot be read.",
         "Clients would be locked out, and a retired CA may be trusted again.",
         "Give the recovery key. To go on without it, add --without-state or --with-former-cas.",

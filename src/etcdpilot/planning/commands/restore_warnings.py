@@ -162,7 +162,7 @@ def ca_warnings(inputs: RestoreInput) -> Iterator[Advice]:
     if has_copies and not inputs.recorded.formed and any(authority_steps(inputs)):
         yield (
             "The cluster gets new CAs, so every client needs a new certificate. To keep the old CAs, restore from "
-            "the store, with the recovery key in --decrypt-with FILE or $ETCDPILOT_PASSPHRASE."
+            "the backup store, with the recovery key in --decrypt-with FILE or $ETCDPILOT_PASSPHRASE."
         )
 
 

@@ -263,7 +263,7 @@ def require_no_newer_snapshot(newest: NewestData, snapshot: MemberSnapshot | Non
 
 
 def description_of(copy: Manifest | MemberSnapshot) -> str:
-    where = f"on {copy.host}" if isinstance(copy, MemberSnapshot) else "in the store"
+    where = f"on {copy.host}" if isinstance(copy, MemberSnapshot) else "in the backup store"
     return f"The snapshot {where}, at revision {copy.revision}, of {time_text(copy.taken_at)}:"
 
 

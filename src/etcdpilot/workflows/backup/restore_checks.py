@@ -267,12 +267,14 @@ def wrong_cas_refusal(
         again.plus("--decrypt-with FILE"),
     )
     if not context.identity.formed and stored.state_copies and not options.without_state:
-        what = "The cluster would get new CAs, although the store has a copy of the old ones."
+        what = (
+            "The cluster would get new CAs, although the backup store has a copy of the old ones."
+        )
         why = "Every client would need a new certificate."
         remedy = Remedy(with_key, "For new CAs:", again.plus("--without-state"))
     elif has_former_cas(context.state, stored) and not options.with_former_cas:
         what = "The cluster would get CAs back that were replaced."
-        why = "The store names later ones. Their clients would be locked out, and the retired CAs trusted again."
+        why = "The backup store names later ones. Their clients would be locked out, and the retired CAs trusted again."
         if context.state.read(MACHINES):  # this state is not from the store
             with_key = Remedy(
                 "If the hosts have members, set those aside:", Command("destroy"), with_key

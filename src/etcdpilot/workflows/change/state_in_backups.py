@@ -70,7 +70,11 @@ async def renew_state_copy(wanted: ClusterSpec, state: StateFolder, *, waits: bo
                     await add_copy(store, own[-1], copy, label_of(state, public))
         except (EtcdpilotError, TimeoutError) as error:
             is_complete = False
-            why = error.what if isinstance(error, EtcdpilotError) else "The store does not answer."
+            why = (
+                error.what
+                if isinstance(error, EtcdpilotError)
+                else "The state store does not answer."
+            )
             tell_on_stderr(
                 f"The copy of the state in {place.store or 'the backups'} is outdated now. {why} The next backup has a new one."
             )

@@ -82,7 +82,7 @@ def store_login(pods: PodsSpec, name: str, root: Path) -> dict[str, str]:
         state = "does not exist" if secret is None else f"has no {missing[0]}"
         raise SpecError(
             f"The Secret {name} in the namespace {pods.namespace} {state}.",
-            why="The cluster file names it for the login to a store of backups.",
+            why="The cluster file names it for the login to a backup store.",
             remedy=Remedy("Create it:", create)
             if secret is None
             else Remedy("Add the key:", pods.kubectl("edit secret {}", name)),

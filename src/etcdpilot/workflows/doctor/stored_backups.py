@@ -106,7 +106,7 @@ async def checked_in_time(newest: LastBackup, context: ClusterContext, *, deep: 
         async with store_deadline(None if deep else scaled(HASH_SECONDS), waits=False):
             backup = find_backup(newest, context)
             if backup is None:
-                return HashCheck(HashResult.UNREAD, "its store is not in the cluster file")
+                return HashCheck(HashResult.UNREAD, "its backup store is not in the cluster file")
             return await checked(backup, context.state, deep=deep)
     except FileNotFoundError, NotThere:
         return HashCheck(HashResult.MISSING)

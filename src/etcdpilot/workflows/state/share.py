@@ -59,7 +59,7 @@ def shared_records(chosen: Cluster) -> RecordVault:
         )
     if chosen.wanted.state is None:
         raise SpecError(
-            f"{chosen.file} names no store for the state.",
+            f"{chosen.file} names no state store.",
             remedy=Remedy(
                 "Add this section, with the public keys of the team:\n"
                 "    state: {store: s3://BUCKET/PREFIX, encrypt-to: [age1…, ssh-ed25519 …]}",

@@ -50,7 +50,7 @@ def newest_intact(vault: Vault, sight: VaultSight) -> SharedDocument:
     if not intact:
         raise Refused(
             sight.problem.what,
-            why="Neither the store nor this machine has an intact version that your key decrypts.",
+            why="Neither the state store nor this machine has an intact version that your key decrypts.",
             remedy=Remedy(
                 "Check the cluster file and your key. Or run this on the machine that made the last change:",
                 Command("state revert"),

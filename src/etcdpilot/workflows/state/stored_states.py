@@ -209,11 +209,13 @@ def believed_copy(
         request.tell(f"! The later {last} is damaged, outdated, not trusted, or for another key.")
         request.tell("  If the CAs or passwords were changed in between, the former ones return.")
     what = f"No key in `backup.signed-by` has signed {name}."
-    why = "Whoever can write to the store could have forged this copy of the state, with its CAs."
+    why = "Whoever can write to the backup store could have forged this copy of the state, with its CAs."
     if signed or request.believes(f"{what} {why}"):
         return name, found
     trusting = request.again.plus("--trust-state-copy")
-    raise Refused(what, why=why, remedy=Remedy("If you trust the store:", trusting), code="BAK-015")
+    raise Refused(
+        what, why=why, remedy=Remedy("If you trust the backup store:", trusting), code="BAK-015"
+    )
 
 
 def without_hosts(found: dict[str, bytes], site: ClusterSpec | None = None) -> dict[str, bytes]:

@@ -51,7 +51,7 @@ def require_no_hung_run(root: Path) -> None:
     if datetime.now(UTC) - began > LONGEST_RUN:
         raise Busy(
             f"The run that began on {time_text(began)} has not ended, and blocks all others.",
-            why=f"It is process {pid} on {os.uname().nodename}. It may be suspended, or wait for a store that hangs.",
+            why=f"It is process {pid} on {os.uname().nodename}. It may be suspended, or wait for a backup store that hangs.",
             remedy=Remedy(
                 "End it there. The next run continues its work:",
                 Command.shell("kill -9 {}", pid).doing(),  # to no member: it ends etcdpilot
