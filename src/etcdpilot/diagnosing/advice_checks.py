@@ -10,7 +10,6 @@ from etcdpilot.diagnosing.members.membership_rules import is_left_behind, unlist
 from etcdpilot.diagnosing.members.option_risks import with_files
 from etcdpilot.diagnosing.members.version_rules import versions_of
 from etcdpilot.diagnosing.pods.pod_rules import with_pod_volumes
-from etcdpilot.libs.identifiers import as_hex
 from etcdpilot.model.advice import Advice, Command, Remedy
 from etcdpilot.model.code_names import (
     CONTRADICTING_OPTION,
@@ -64,7 +63,7 @@ def advised_cluster(evidence: ClusterEvidence) -> AdvisedCluster:
     failed, members = failed_members(evidence), membership_of(evidence)
     if not members.quorum.holds and any(each.is_supported for each in failed):
         members = Membership()  # the others have a quorum, which this machine does not see
-    aliases = {as_hex(x.entry.id): x.name for x in evidence.members if x.entry}
+    aliases = evidence.names_by_id
     aliases |= {each.location.name: each.name for each in failed}
     aliases |= {
         x.name: each.name for each in failed for x in evidence.copies if x.place == each.location

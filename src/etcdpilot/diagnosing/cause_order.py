@@ -20,7 +20,7 @@ from etcdpilot.model.code_names import (
     UNREACHABLE_FROM_HERE,
     UNTRUSTED_CERTIFICATE,
 )
-from etcdpilot.model.findings import Finding
+from etcdpilot.model.findings import Finding, Severity
 from etcdpilot.model.reports.certificate_rows import is_blocking, is_of_expiry
 from etcdpilot.model.reports.evidence import ClusterEvidence
 from etcdpilot.model.sentences import listed
@@ -136,7 +136,7 @@ def merged(found: list[Finding], evidence: ClusterEvidence) -> list[Finding]:
 
 
 def as_severe_as(consequence: Finding, cause: Finding) -> Finding:
-    worse = min(cause.severity, consequence.severity, key=lambda each: each.rank)
+    worse = Severity.worst((cause.severity, consequence.severity))
     return replace(cause, severity=worse)
 
 
@@ -162,7 +162,7 @@ def with_cause(cause: Finding, found: list[Finding]) -> list[Finding]:
         if cause.where in x.where.split() or x.rule in (NO_QUORUM, NO_MEMBER_ANSWERS)
     ]
     errors = [each for each in own if each.severity.is_bad]
-    worst = min((each.severity for each in (cause, *errors)), key=lambda each: each.rank)
+    worst = Severity.worst(each.severity for each in (cause, *errors))
     urgent = [each for each in errors if each.rule == DISK_FAULT]
     wait = f"First correct {cause.rule}. Then run: " + Command("doctor")
     rest = []

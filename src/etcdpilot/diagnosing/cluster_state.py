@@ -173,7 +173,7 @@ def has_stale_connections(member: MemberEvidence, evidence: ClusterEvidence) -> 
 
 def is_forming(evidence: ClusterEvidence) -> bool:
     """Tell whether the cluster awaits its first quorum, without which nobody publishes a URL."""
-    entries = [member.entry for member in evidence.members if member.entry]
+    entries = evidence.member_entries
     return bool(entries) and not any(entry.client_urls for entry in entries)
 
 
@@ -322,11 +322,11 @@ def upgrade_first(evidence: ClusterEvidence) -> UpgradeFirst | None:
     if oldest is None:
         return None
     desired = evidence.desired
-    lost = desired.lost if desired else ()
+
     return UpgradeFirst(
         oldest,
         evidence.managed,
-        tuple(name for name, _ in lost),
+        tuple(evidence.lost),
         needs_directory=desired is not None and desired.needs_directory,
         members=membership_of(evidence),
         entries={member.name: member.entry for member in members if member.entry},
@@ -373,7 +373,7 @@ def shared_places(
             yield Finding.warning(
                 "CLU-010",
                 CLUSTER,
-                sentence.format(members=listed(tuple(names)), place=place),
+                sentence.format(members=listed(names), place=place),
                 "If it fails, the cluster loses its quorum.",
                 f"Move members to other {kind}s, so that no {kind} holds half of the voters or more.",
             )

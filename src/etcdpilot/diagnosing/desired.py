@@ -114,7 +114,7 @@ def unfinished_restore(evidence: ClusterEvidence) -> Iterator[Finding]:
 
 def unfinished_operations(evidence: ClusterEvidence) -> Iterator[Finding]:
     """Report what only its own command finishes. A rotation may wait some days for its clients."""
-    if evidence.desired is None or evidence.desired.is_changing:
+    if evidence.desired is None or evidence.is_changing:
         return
     for operation in evidence.desired.unfinished:
         if operation.kind not in UNFINISHED or (operation.restore and evidence.desired.restoring):
@@ -188,7 +188,7 @@ def unusable_state(evidence: ClusterEvidence) -> Iterator[Finding]:
 
 
 def lost_data(evidence: ClusterEvidence) -> Iterator[Finding]:
-    for name, what in evidence.desired.lost if evidence.desired else ():
+    for name, what in evidence.lost.items():
         yield lost_data_finding(name, what, evidence)
 
 
@@ -216,7 +216,7 @@ def differs(evidence: ClusterEvidence) -> Iterator[Finding]:
     Other findings report members that are down, and an expired certificate of ours. So steps that
     only start members do not count, nor does a plan that begins by renewing that certificate.
     """
-    if evidence.desired is None or evidence.desired.is_changing or evidence.desired.restoring:
+    if evidence.desired is None or evidence.is_changing or evidence.desired.restoring:
         return
     steps = [each.step for each in evidence.desired.plan.steps]
     steps = [step for step in steps if not isinstance(step, StartMembers)]

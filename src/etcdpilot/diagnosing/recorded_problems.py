@@ -4,11 +4,10 @@ from collections.abc import Iterator
 from copy import replace
 
 from etcdpilot.diagnosing.cluster_state import CLUSTER
-from etcdpilot.diagnosing.rules import by_severity
 from etcdpilot.diagnosing.summary.five_questions import service_answer
 from etcdpilot.model.advice import UNSELECTED, Command, Remedy, rendered
 from etcdpilot.model.code_names import KEYS_DELETED, TASK_PROBLEM
-from etcdpilot.model.findings import Finding, HealthQuestion, Severity
+from etcdpilot.model.findings import Finding, HealthQuestion, Severity, by_severity
 from etcdpilot.model.reports.diagnosis import Diagnosis
 from etcdpilot.model.reports.health_answers import Reply
 from etcdpilot.model.reports.maintenance import OpenProblem, ProblemList, Task

@@ -11,6 +11,7 @@ __lazy_modules__ = [
     "etcdpilot.diagnosing.member_views",
     "etcdpilot.diagnosing.members",
     "etcdpilot.diagnosing.members.log_findings",
+    "etcdpilot.diagnosing.members.revocation_findings",
     "etcdpilot.diagnosing.summary.evidence_gaps",
 ]
 
@@ -60,6 +61,7 @@ from etcdpilot.diagnosing.members import (
     version_rules,
 )
 from etcdpilot.diagnosing.members.log_findings import with_log_events
+from etcdpilot.diagnosing.members.revocation_findings import with_faulty_lists
 from etcdpilot.diagnosing.pods import drift
 from etcdpilot.diagnosing.pods.pod_rules import with_pod_findings
 from etcdpilot.diagnosing.summary.evidence_gaps import gaps
@@ -70,7 +72,7 @@ from etcdpilot.model.code_names import (
     SERVES_OTHER_CERTIFICATE,
     WRONG_PEER_SCHEME,
 )
-from etcdpilot.model.findings import Finding
+from etcdpilot.model.findings import Finding, by_severity
 from etcdpilot.model.reports.depth import Depth
 from etcdpilot.model.reports.diagnosis import Diagnosis
 from etcdpilot.model.reports.evidence import ClusterEvidence
@@ -229,7 +231,8 @@ def diagnose(evidence: ClusterEvidence) -> tuple[Finding, ...]:
     findings = first_findings(evidence)
     findings = with_explanations(findings, evidence)
     findings = with_stops_and_access(findings, evidence)
-    findings = with_list_faults(findings, evidence)
+    if evidence.desired and evidence.desired.list_faults:
+        findings = with_faulty_lists(findings, evidence)
     findings = without_certificates_of_down_members(findings)
     findings = with_fitted_advice(findings, evidence)
     if evidence.past:
@@ -288,14 +291,6 @@ def with_stops_and_access(findings: list[Finding], evidence: ClusterEvidence) ->
     return findings
 
 
-def with_list_faults(findings: list[Finding], evidence: ClusterEvidence) -> list[Finding]:
-    if evidence.desired is None or not evidence.desired.list_faults:
-        return findings
-    from etcdpilot.diagnosing.members.revocation_findings import with_faulty_lists
-
-    return with_faulty_lists(findings, evidence)
-
-
 def without_certificates_of_down_members(findings: list[Finding]) -> list[Finding]:
     """Drop the findings that a member which is down serves another certificate than its own.
 
@@ -320,8 +315,3 @@ def with_fitted_advice(findings: list[Finding], evidence: ClusterEvidence) -> li
 
         findings = with_judged_steps(findings, evidence)
     return findings
-
-
-def by_severity(findings: Iterable[Finding]) -> list[Finding]:
-    """Sort the findings with the worst first. Those of equal severity keep their order."""
-    return sorted(findings, key=lambda finding: finding.severity.rank)

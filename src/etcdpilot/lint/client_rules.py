@@ -118,7 +118,7 @@ def old_api(command: ShellCommand, verb: Word | None) -> Iterator[LintFinding]:
         "LINT-007",
         first,
         old[0],
-        f"belongs to the old v2 API{f', like {listed(tuple(old[1:]))}' if old[1:] else ''}",
+        f"belongs to the old v2 API{f', like {listed(old[1:])}' if old[1:] else ''}",
         "etcdctl does not accept it since 3.4 without ETCDCTL_API=2, members serve that API only with enable-v2, "
         "and etcd 3.6 has removed it.",
         remedy,

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterable
 from copy import replace
 from dataclasses import dataclass, field
 from datetime import datetime
@@ -25,6 +26,10 @@ class Severity(Enum):
     def rank(self) -> int:
         """Return the place in the order in which findings are shown: 0 is the most severe."""
         return list(Severity).index(self)
+
+    @staticmethod
+    def worst(severities: Iterable[Severity]) -> Severity:
+        return min(severities, key=lambda each: each.rank)
 
     @property
     def is_bad(self) -> bool:
@@ -137,3 +142,8 @@ class Finding:
     def __str__(self) -> str:
         """Return one line with the severity, the code, the place and the problem."""
         return f"{self.severity.value} {self.rule} {self.place_name or self.where}: {self.what}"
+
+
+def by_severity(findings: Iterable[Finding]) -> list[Finding]:
+    """Sort the findings with the worst first. Those of equal severity keep their order."""
+    return sorted(findings, key=lambda finding: finding.severity.rank)

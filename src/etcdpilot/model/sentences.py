@@ -1,5 +1,7 @@
 """Names and texts of other programs in sentences."""
 
+from collections.abc import Iterable
+
 
 def clean(text: str) -> str:
     """Remove control characters, which could change the terminal."""
@@ -18,11 +20,12 @@ def printable(raw: bytes) -> str:
     )
 
 
-def listed(names: tuple[str, ...]) -> str:
+def listed(names: Iterable[str]) -> str:
     """`a`, `a and b`, `a, b and c`."""
-    if len(names) < 2:
-        return "".join(names)
-    return f"{', '.join(names[:-1])} and {names[-1]}"
+    words = list(names)
+    if len(words) < 2:
+        return "".join(words)
+    return f"{', '.join(words[:-1])} and {words[-1]}"
 
 
 def quoted(name: str) -> str:

@@ -13,7 +13,7 @@ from msgspec import Struct
 
 from etcdpilot.model.advice import Advice
 from etcdpilot.model.facts import DRIFT, Fix
-from etcdpilot.model.findings import Finding, Severity
+from etcdpilot.model.findings import Finding, Severity, by_severity
 from etcdpilot.model.reports.certificate_rows import URGENT, URGENT_FOR_AUTHORITY, is_ending
 from etcdpilot.model.spec.certificates import (
     CLIENT_AUTH,
@@ -64,7 +64,7 @@ def check_certificate(
     """Everything that is wrong with a leaf for this use, the most severe first."""
     rules = (lifetime, names, allowed_name, sources, usages, trust, subject, key_pair, strength)
     found = [finding for rule in rules for finding in rule(leaf, use, now)]
-    return tuple(sorted(found, key=lambda finding: finding.severity.rank))
+    return tuple(by_severity(found))
 
 
 def check_authority(
@@ -74,7 +74,7 @@ def check_authority(
     use = CertificateContext(where, issuer)
     rules = (authority_lifetime, authority_usages, strength)
     found = [finding for rule in rules for finding in rule(authority, use, now)]
-    return tuple(sorted(found, key=lambda finding: finding.severity.rank))
+    return tuple(by_severity(found))
 
 
 def covers(certificate: CertificateFacts, host: str) -> bool:

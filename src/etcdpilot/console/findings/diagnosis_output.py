@@ -187,7 +187,7 @@ def folded_gaps(gaps: Iterable[str]) -> list[str]:
         start, member, reason = match.groups() if match else (gap, "", "")
         members_by_gap.setdefault((start, reason), []).append(member)
     return [
-        start + listed(tuple(dict.fromkeys(members))) + reason
+        start + listed(dict.fromkeys(members)) + reason
         for (start, reason), members in members_by_gap.items()
     ]
 
@@ -429,7 +429,7 @@ def once_for_all(advice: Remedy, names: Sequence[str], hosts: Collection[str]) -
             return advice
     if len(folded) == len(steps):
         return advice
-    return Remedy(f"For each of {listed(tuple(names))}:", *folded, edits=advice.edits)
+    return Remedy(f"For each of {listed(names)}:", *folded, edits=advice.edits)
 
 
 def steps_in(advice: Remedy) -> list[Remedy]:

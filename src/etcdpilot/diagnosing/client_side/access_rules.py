@@ -30,7 +30,7 @@ def open_to_every_client(evidence: ClusterEvidence) -> Iterator[Finding]:
     if names:
         yield Finding.warning(
             "AUTH-001",
-            listed(tuple(names)),
+            listed(names),
             "The client URLs use http, without encryption and without client certificates.",
             "Anyone on the network can read the traffic, including passwords and tokens."
             if evidence.auth_enabled
@@ -57,7 +57,7 @@ def open_to_peers(evidence: ClusterEvidence) -> Iterator[Finding]:
     if names and encrypted:  # otherwise `open_to_every_client` says enough
         yield Finding.warning(
             "AUTH-003",
-            listed(tuple(names)),
+            listed(names),
             "Clients use TLS, but the members talk to each other over http.",
             "All keys and values pass the network without encryption, and anyone who reaches the peer ports can act as a "
             "member.",

@@ -49,7 +49,7 @@ def with_closed_ports(found: list[Finding], evidence: ClusterEvidence) -> list[F
 
 def blocked_peer_ports(ports: Iterable[PortAccess], evidence: ClusterEvidence) -> Iterator[Finding]:
     """The advice admits only the members, if their list is known and has only IP addresses."""
-    entries = [each.entry for each in evidence.members if each.entry]
+    entries = evidence.member_entries
     hosts = tuple(sorted({url.host for each in entries for url in urls_in(*each.peer_urls)}))
     for port in (each for each in ports if each.reach is PortReach.BLOCKED):
         if port.firewall and all(map(is_address, hosts)):
@@ -107,7 +107,7 @@ def refused_forwarding(tunnels: Sequence[NeededTunnel]) -> Iterator[Finding]:
     if refused := [each for each in tunnels if each.is_refused]:
         yield Finding.error(
             NO_ROUTE,
-            listed(tuple(each.member for each in refused)),
+            listed(each.member for each in refused),
             " ".join(describe_tunnels(refused)),
             "etcdpilot cannot ask etcd there. It may serve its clients all the same.",
             OPEN_A_ROUTE,

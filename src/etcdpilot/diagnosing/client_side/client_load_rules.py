@@ -88,7 +88,7 @@ def out_of_proportion(evidence: ClusterEvidence) -> Iterator[Finding]:
                     excess[name] += f" ({value / totals[other]:.0f} times {label})"
         if excess:
             what = f"{limit['what']}: {', '.join(excess.values())}."
-            severity, where = Severity[limit["severity"].upper()], listed(tuple(excess))
+            severity, where = Severity[limit["severity"].upper()], listed(excess)
             yield Finding(
                 limit.get("code", "CONS-013"), severity, where, what, limit["why"], limit["todo"]
             )

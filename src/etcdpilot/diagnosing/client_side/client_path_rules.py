@@ -224,7 +224,7 @@ def v2_api(evidence: ClusterEvidence) -> Iterator[Finding]:
     keys = ", and has keys" if V2Store.HAS_KEYS in serving.values() else ""
     yield Finding.warning(
         "VER-004",
-        listed(tuple(serving)),
+        listed(serving),
         f"The v2 API is on{', but lists no keys' if is_empty else keys}.",
         "Its keys are not in etcd's snapshots. etcd 3.6 does not have this API, and does not start with its data.",
         Remedy(
@@ -285,7 +285,7 @@ def advertised_urls(evidence: ClusterEvidence) -> Iterator[Finding]:
         yield Finding(
             "CLU-029",
             Severity.INFO,
-            listed(tuple(from_here)),
+            listed(from_here),
             f"From this machine, advertised client URLs do not work: {urls}.",
             "etcdpilot used other URLs. Clients that take their endpoints from the member list would fail here, but "
             "may work elsewhere.",

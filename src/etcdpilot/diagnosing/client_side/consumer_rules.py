@@ -7,7 +7,7 @@ from etcdpilot.diagnosing.cluster_state import members_of
 from etcdpilot.model.addresses import is_own_machine
 from etcdpilot.model.etcd.answers import AlarmType
 from etcdpilot.model.findings import Finding, Severity
-from etcdpilot.model.reports.evidence import ClusterEvidence, active_alarms
+from etcdpilot.model.reports.evidence import ClusterEvidence
 from etcdpilot.model.sentences import listed, quoted
 from etcdpilot.model.state.client_addresses import place
 
@@ -29,7 +29,7 @@ def outdated_endpoints(evidence: ClusterEvidence) -> Iterator[Finding]:
         yield Finding.warning(
             "CONS-001",
             consumer.where,
-            f"{consumer.program} uses {listed(tuple(map(quoted, wrong)))}, which is not the address of a member."
+            f"{consumer.program} uses {listed(map(quoted, wrong))}, which is not the address of a member."
             if wrong
             else f"The endpoints of {consumer.program} lack {listed(missing)}.",
             why_it_matters(missing, len(set(urls.values()))),
@@ -61,7 +61,7 @@ def url_for_others(urls: tuple[str, ...]) -> str:
 
 def killing_probe(evidence: ClusterEvidence) -> Iterator[Finding]:
     """/health fails while an alarm is raised, and the kubelet restarts what fails."""
-    full = any(alarm.type is AlarmType.NOSPACE for alarm in active_alarms(evidence))
+    full = AlarmType.NOSPACE in evidence.alarm_types
     for probe in evidence.probes:
         path, _, query = probe.path.partition("?")
         if path != "/health" or "exclude=NOSPACE" in query:

@@ -98,7 +98,7 @@ def corrupt(evidence: ClusterEvidence) -> Iterator[Finding]:
     alarms = [each for each in active_alarms(evidence) if each.type is AlarmType.CORRUPT]
     if not alarms:
         return
-    names = listed(tuple(dict.fromkeys(alarmed_member(alarm, evidence) for alarm in alarms)))
+    names = listed(dict.fromkeys(alarmed_member(alarm, evidence) for alarm in alarms))
     known = not any(alarm.member_id == 0 for alarm in alarms)
     yield Finding.critical(
         "DATA-004",
@@ -143,7 +143,7 @@ def no_space(evidence: ClusterEvidence) -> Iterator[Finding]:
         yield Finding.critical(
             "DATA-005",
             CLUSTER,
-            f"The cluster refuses writes because of an alarm NOSPACE of {listed(tuple(unknown))}, which is not a member.",
+            f"The cluster refuses writes because of an alarm NOSPACE of {listed(unknown)}, which is not a member.",
             "The alarm came with a backup that was taken while the database was full.",
             FULL.fix("Free space and disarm it"),
         )
@@ -171,10 +171,8 @@ def long_history(evidence: ClusterEvidence) -> str:
 
 def alarmed_member(alarm: Alarm, evidence: ClusterEvidence) -> str:
     """Return the name of the member that an alarm is about, or its hex ID if it is not listed."""
-    for member in evidence.members:
-        if member.entry is not None and member.entry.id == alarm.member_id:
-            return member.name
-    return as_hex(alarm.member_id)
+    member_id = as_hex(alarm.member_id)
+    return evidence.names_by_id.get(member_id, member_id)
 
 
 def is_of_non_member(alarm: Alarm, evidence: ClusterEvidence) -> bool:
@@ -207,7 +205,7 @@ def nearly_full(evidence: ClusterEvidence) -> Iterator[Finding]:
 
     The first member that reaches its quota stops writes for all.
     """
-    if any(each.type is AlarmType.NOSPACE for each in active_alarms(evidence)):
+    if AlarmType.NOSPACE in evidence.alarm_types:
         return
     shares = {}
     for name, status in statuses_of(evidence).items():
@@ -260,7 +258,7 @@ def fragmented(evidence: ClusterEvidence) -> Iterator[Finding]:
     )
     yield Finding.warning(
         "DATA-007",
-        listed(tuple(worth)),
+        listed(worth),
         f"Much of the database is free space: {sizes}.",
         "It counts towards the quota, and makes backups and restarts slower.",
         FRAGMENTED.fix("Reclaim it, one member at a time"),

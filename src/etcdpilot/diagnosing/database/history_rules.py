@@ -74,7 +74,7 @@ def answering_copies(evidence: ClusterEvidence) -> Copies:
         if not isinstance(member.status, Known) or member.is_indirect:
             continue
         status = member.status.value
-        entries = member.listed.value if isinstance(member.listed, Known) else ()
+        entries = member.own_list
         own_name = next((entry.name for entry in entries if entry.id == status.member_id), "")
         process = CopyProcess(
             url=member.url,

@@ -203,7 +203,7 @@ def was_of_cluster(
     assert start.origin is not None
     founders = start.origin.founders
     former = {member.id: member.name for member in nearby.members}
-    names = {member.entry.id: member.entry.name for member in evidence.members if member.entry}
+    names = {entry.id: entry.name for entry in evidence.member_entries}
     shared = sum(each in former or names.get(each) in former.values() for each in founders)
     return max(shared, holders) >= majority(len(founders))
 
@@ -247,7 +247,7 @@ def started_without_mount(past: PastData) -> Iterator[Finding]:
     if not starts:
         return
     when = time_text(datetime.fromtimestamp(starts[0].began, UTC))
-    places = listed(tuple(f"{start.lost_mount} of {start.member}" for start in starts))
+    places = listed(f"{start.lost_mount} of {start.member}" for start in starts)
     what = f"The cluster started empty at {when}. Its earlier data was on the mount {places}."
     why = "No fstab had that mount, so a reboot ends it. Clients get only what was written since."
     remedy = Remedy(
@@ -278,7 +278,7 @@ def way_back_to(nearby: DataCopy, start: DataStart, evidence: ClusterEvidence) -
             "change it back. First save what was written since:",
             Command("backup save since.db"),
         )
-    entries = [member.entry for member in evidence.members if member.entry]
+    entries = evidence.member_entries
     ids, names = {entry.id for entry in entries}, {entry.name for entry in entries}
     named = (member for member in nearby.members if member.name)
     others = tuple(sorted(x.name for x in named if x.id not in ids and x.name not in names))
@@ -367,7 +367,7 @@ def answer_without_loss(past: PastData, evidence: ClusterEvidence) -> HealthAnsw
         name = min(each.name for each in unknown)
         return HealthAnswer.not_checked(f"the WAL no longer shows whether it continues {name}")
     elif starts and not unknown:
-        names = listed(tuple(sorted(start.member for start in starts)))
+        names = listed(sorted(start.member for start in starts))
         proofs.append(f"{names} did not start empty beside older data")
     if proofs:
         return HealthAnswer.yes("; ".join(proofs))

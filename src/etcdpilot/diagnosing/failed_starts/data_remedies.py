@@ -17,7 +17,7 @@ from etcdpilot.diagnosing.cluster_state import (
     ways_of,
 )
 from etcdpilot.diagnosing.faults.manager_steps import on_host, reloading, start
-from etcdpilot.diagnosing.faults.start_faults import entries_of, is_outsider
+from etcdpilot.diagnosing.faults.start_faults import is_outsider
 from etcdpilot.diagnosing.member_views import member_views
 from etcdpilot.diagnosing.wording.option_edits import change_options, target_of, with_edits
 from etcdpilot.model.advice import Act, Advice, Command, Remedy, instruct
@@ -185,7 +185,7 @@ def joining(member: MemberView, evidence: ClusterEvidence, change: Command | Non
         return Fix(manager.rejoining((name,)))
     if manager.owns_members:
         return Fix(ways.to(change or Command("member replace {}", member.name)))
-    others = (each for each in entries_of(evidence) if each != member.entry)
+    others = (each for each in evidence.member_list if each != member.entry)
     peers = [f"{each.name or 'NAME'}={url}" for each in others for url in each.peer_urls]
     own = member.entry.peer_urls if member.entry else member.location.peer_urls[:1]
     cluster = ",".join(sorted((*peers, *(f"{name}={url}" for url in own))))
@@ -272,7 +272,7 @@ def waiting(
     return Remedy(
         f"{keep} First bring back the others, which can form a quorum without it.",
         f"Repair {listed(repaired)}, as the findings say." if repaired else "",
-        f"Start {listed(tuple(each.name for each in stopped))}:" if stopped else "",
+        f"Start {listed(each.name for each in stopped)}:" if stopped else "",
         *starts,
         "Then this says how to replace it: " + LOOK_AGAIN,
     )
@@ -291,7 +291,7 @@ def last_resort(
     if manager.allows_repair and (damaged or has_others) and is_reached:
         return by_repair(member, spoiled, evidence)
     if has_others:
-        names = listed(tuple(each.name for each in spoiled))
+        names = listed(each.name for each in spoiled)
         intro = f"Without {names}, too few members are left for a quorum. Keep the damaged data."
         return Remedy(intro, evidence.manager.recovery)
     is_sure = member.entry is not None or member.data.voters >= max(1, len(member.first_peers))
@@ -321,7 +321,7 @@ def by_repair(
     member: MemberView, spoiled: tuple[MemberView, ...], evidence: ClusterEvidence
 ) -> Remedy:
     return Remedy(
-        f"Without {listed(tuple(each.name for each in spoiled))}, too few members have sound data for a quorum. "
+        f"Without {listed(each.name for each in spoiled)}, too few members have sound data for a quorum. "
         "This examines the data of all members, says what would be lost, and asks:",
         Command("repair"),
         Remedy(

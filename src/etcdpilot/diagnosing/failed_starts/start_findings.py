@@ -92,8 +92,7 @@ OF_CLUSTER = (NO_QUORUM, NO_MEMBER_ANSWERS)
 def with_failed_starts(found: list[Finding], evidence: ClusterEvidence) -> list[Finding]:
     """The causes come first. Their consequences follow, and point to them."""
     failed = failed_members(evidence)
-    lost = dict(evidence.desired.lost) if evidence.desired else {}
-    unexplained = (x for x in failed if x.name not in lost or x.examination.unmounted)
+    unexplained = (x for x in failed if x.name not in evidence.lost or x.examination.unmounted)
     faults = [(x, each) for x in unexplained for each in x.faults]
     faults.sort(
         key=lambda each: each[1].fault.spoils_data and not can_be_rebuilt(each[0], evidence)
@@ -137,7 +136,7 @@ def following(found: Finding, own: dict[str, Finding], *, has_fault: bool) -> Fi
     if cause and found.rule in OF_MEMBER and cause.rule != MEMBER_DOWN:
         return found.because_of(cause, f"Follow the finding {cause.rule} of {cause.where}.")
     if found.rule in OF_CLUSTER and (has_fault or found.rule == NO_MEMBER_ANSWERS):
-        names = listed(tuple(sorted({each.where for each in own.values()})))
+        names = listed(sorted({each.where for each in own.values()}))
         keep = " Do not restart members that run." if found.rule == NO_QUORUM else ""
         return found.because_of([*own.values()][-1], f"Follow the findings of {names}.{keep}")
     return found
@@ -334,7 +333,7 @@ def skipped_releases(failed: Sequence[MemberView], evidence: ClusterEvidence) ->
     minors = [Version.parse(each).minor for each in versions.values()]
     if not minors or max(minors) - min(minors) < 2:
         return
-    releases = listed(tuple(f"{name} has {each}" for name, each in sorted(versions.items())))
+    releases = listed(f"{name} has {each}" for name, each in sorted(versions.items()))
     yield Finding.critical(
         "VER-002",
         CLUSTER,

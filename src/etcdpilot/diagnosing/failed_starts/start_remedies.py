@@ -18,7 +18,6 @@ from etcdpilot.diagnosing.failed_starts.unit_remedies import (
 from etcdpilot.diagnosing.faults.manager_steps import on_host, start_steps
 from etcdpilot.diagnosing.faults.start_faults import (
     denied_path,
-    entries_of,
     failed_members,
     is_unfounded,
 )
@@ -98,9 +97,9 @@ def after_failed_join(
     crash: Crash, member: MemberView, evidence: ClusterEvidence, manager: K0s
 ) -> Remedy:
     """k0s restarts its etcd by itself, so a way that opens is enough."""
-    urls = [url for each in entries_of(evidence) for url in each.peer_urls] or member.first_peers
+    urls = [url for each in evidence.member_list for url in each.peer_urls] or member.first_peers
     first: Advice = (
-        f"Check that each controller reaches {listed(tuple(urls))}. These are their `peerAddress`: with several "
+        f"Check that each controller reaches {listed(urls)}. These are their `peerAddress`: with several "
         "interfaces, k0s may have taken the wrong one."
     )
     if not crash.entry.endswith("nobody-to-join"):
@@ -192,9 +191,7 @@ def rescuing_in_turn(member: MemberView, evidence: ClusterEvidence) -> Fix:
     names = [each.name for each in on_deleted_files(evidence)]
     is_split = len(histories_of(evidence.copies or answering_copies(evidence))) > 1
     if member.name in names[1:] and not is_split:
-        return Fix(
-            f"Do not restart {listed(tuple(names[1:]))}: the steps for {names[0]} come first."
-        )
+        return Fix(f"Do not restart {listed(names[1:])}: the steps for {names[0]} come first.")
     return Fix("Do not restart it.", saving(member, evidence), reattaching(member, evidence))
 
 
@@ -393,5 +390,5 @@ def readdressing(old: str, member: MemberView, evidence: ClusterEvidence) -> Adv
     if names and re.fullmatch(r"[\d.]+", new) and new != old:
         changes = {name: options[name].replace(f"//{old}:", f"//{new}:") for name in names}
         return change_options(member.installed, changes, is_guess=True)
-    places = listed(tuple(f"`{name}`" for name in names)) if names else "its options"
+    places = listed(f"`{name}`" for name in names) if names else "its options"
     return f"{on_host(member)}, replace {old} with an address of the machine in {places}."

@@ -197,7 +197,7 @@ def mount_remedy(member: MemberView, evidence: ClusterEvidence) -> Remedy:
         task = f"{on_host(member)}, mount it. {IF_GONE}"
         return Remedy(task, mount_in_place(member), "Then run: " + Command("doctor"))
     save = Command("backup save before-mount-{}.db", member.name)
-    names = listed(tuple(each.name for each in covered))
+    names = listed(each.name for each in covered)
     return Remedy(
         f"Do not mount it there yet: that would hide the present data of {names}. A reboot or a restart may mount it too.",
         IF_GONE,

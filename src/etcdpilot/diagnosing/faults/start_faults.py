@@ -60,7 +60,7 @@ def member_for(
     `own_id` (the ID in its data) or host; the name alone. Another etcd may have taken its ports.
     """
     if evidence.managed:
-        return next((member for member in evidence.members if member.name == location.name), None)
+        return evidence.member(location.name)
     installed = installed_as(location, evidence)
     name = running_name(installed, evidence) if installed else location.name
     # Without its own peer URL, as when its file is gone, its host must identify it.
@@ -90,7 +90,7 @@ def running_name(member: InstalledMember, evidence: ClusterEvidence) -> str:
         return member.seen.running.get("name") or "default"
     # The process has read a configuration file, so only the member list still has the name.
     on_host = []
-    for entry in entries_of(evidence):
+    for entry in evidence.member_list:
         if any(url.host in member.seen.addresses for url in urls_in(*entry.peer_urls)):
             on_host.append(entry.name)
     is_only_one = len(on_host) == 1 and len(member.data_on_host) <= 1
@@ -176,7 +176,7 @@ def names_listed_peer(member: MemberView, evidence: ClusterEvidence) -> bool:
     for _, _, urls in member.data.members:
         peer_urls.update(urls)
     peer_urls -= set(member.location.peer_urls)
-    return any(peer_urls.intersection(entry.peer_urls) for entry in entries_of(evidence))
+    return any(peer_urls.intersection(entry.peer_urls) for entry in evidence.member_list)
 
 
 def has_run_less(seconds: float, member: MemberEvidence | None, evidence: ClusterEvidence) -> bool:
@@ -190,7 +190,7 @@ def is_outsider(member: MemberView, evidence: ClusterEvidence) -> bool:
 
     The list does not count if another etcd has taken the member's ports: it may be that one's.
     """
-    return bool(entries_of(evidence)) and member.entry is None and not member.examination.listeners
+    return bool(evidence.member_list) and member.entry is None and not member.examination.listeners
 
 
 def runs_empty_beside_list(member: MemberView, evidence: ClusterEvidence) -> bool:
@@ -199,7 +199,7 @@ def runs_empty_beside_list(member: MemberView, evidence: ClusterEvidence) -> boo
     So does a host that a rebuild has left out, and that returns without its data. Its ports are
     taken, but by itself.
     """
-    return bool(entries_of(evidence) and member.examination.runs) and member.has_no_write
+    return bool(evidence.member_list and member.examination.runs) and member.has_no_write
 
 
 def is_unfounded(evidence: ClusterEvidence) -> bool:
@@ -214,11 +214,6 @@ def is_unfounded(evidence: ClusterEvidence) -> bool:
         if is_blank and not (member.log.has_served or member.examination.unmounted):
             urls.update(member.location.peer_urls)
     return all(member.first_peers and urls.issuperset(member.first_peers) for member in members)
-
-
-def entries_of(evidence: ClusterEvidence) -> tuple[MemberEntry, ...]:
-    """Return the member list, or nothing if no member gave it."""
-    return evidence.entries.value if isinstance(evidence.entries, Known) else ()
 
 
 def faults_of(member: MemberView, evidence: ClusterEvidence) -> Iterator[Crash]:
@@ -480,7 +475,7 @@ def data_fault(member: MemberView, evidence: ClusterEvidence) -> Crash | None:
     if is_emptied_voter(member, evidence):
         return lost_data(member)
     data = member.data
-    listed_ids = {as_hex(entry.id) for entry in entries_of(evidence)}
+    listed_ids = {as_hex(entry.id) for entry in evidence.member_list}
     if member.is_supported and data.member_id and data.member_id not in listed_ids:
         again = ", and was added again with a new ID" if member.entry else ""
         sentence = f"it still has the data of the member {data.member_id}, which was removed from the cluster{again}"
@@ -513,7 +508,7 @@ def stored_entry(member: MemberView, evidence: ClusterEvidence) -> MemberEntry |
 
     Without a quorum, nobody can log in to get that list. Data without a write says nothing.
     """
-    if entries_of(evidence):
+    if evidence.member_list:
         return member.entry
     read = (each.data.value for each in evidence.starts if isinstance(each.data, Known))
     newest = max(
@@ -552,7 +547,7 @@ def foreign_data(member: MemberView, evidence: ClusterEvidence) -> str:
     listed = data.members
     if member.is_supported:
         listed = tuple(
-            (as_hex(entry.id), entry.name, entry.peer_urls) for entry in entries_of(evidence)
+            (as_hex(entry.id), entry.name, entry.peer_urls) for entry in evidence.member_list
         )
     owner_urls = [urls for member_id, _, urls in listed if member_id == data.member_id]
     own_ids = {

@@ -45,7 +45,7 @@ UNITS = {"": 1, "k": 1024, "m": MIB, "g": GIB}
 
 def members_to_pass(evidence: ClusterEvidence) -> set[str]:
     """Name those whose failing check no alarm, outage or change of ours would explain."""
-    if active_alarms(evidence) or (evidence.desired and evidence.desired.is_changing):
+    if active_alarms(evidence) or evidence.is_changing:
         return set()
     return {name for name, each in standings_of_voters(evidence).items() if each.works}
 

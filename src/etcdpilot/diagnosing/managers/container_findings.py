@@ -82,7 +82,7 @@ def with_removed_containers(found: list[Finding], evidence: ClusterEvidence) -> 
         "Then, or if they are gone for good:",
         Command("repair"),
     )
-    worst = min((each.severity for each in found), key=lambda each: each.rank)
+    worst = Severity.worst(each.severity for each in found)
     what = "The member is down: no container on {} is called {}."
     causes = (
         replace(
@@ -136,7 +136,7 @@ def in_its_words(finding: Finding, engine: Engine, member: InstalledMember) -> F
 def with_unkept_data(found: list[Finding], evidence: ClusterEvidence) -> list[Finding]:
     """That comes first, so it is as severe as the worst finding. A move stops a member, so those
     that work wait for those that do not."""
-    worst = min((Severity.ERROR, *(x.severity for x in found)), key=lambda each: each.rank)
+    worst = Severity.worst((Severity.ERROR, *(x.severity for x in found)))
     failed = {each.location.name: each for each in failed_members(evidence) if not each.works}
     absent = (name for name, each in standings_of_voters(evidence).items() if not each.works)
     awaited = tuple(dict.fromkeys((*failed, *absent)))  # some have no container on these hosts
@@ -244,7 +244,7 @@ def mount_in_unit(engine: Engine) -> str:
 def first_volume(member: InstalledMember, engine: Engine, home: str) -> Remedy:
     """Give a volume to a member whose data has gone with its last stop."""
     folders = {f"{home}/{posixpath.basename(each.path)}": each.path for each in engine.unkept}
-    mounts = listed(tuple(map(":".join, folders.items())))
+    mounts = listed(map(":".join, folders.items()))
     return Remedy(
         f"It has stopped, so a start begins without data. First give it a volume: mount {mounts}.",
         mount_in_unit(engine),
@@ -288,7 +288,7 @@ def moving(
     edits = list(file_edits(member, files)) if is_edited and not engine.unit_file else []
     command = recreation(engine, edits)
     return Fix(
-        f"Move the data of one member at a time. Mount {listed(tuple(mounts))}, in place of any mount at that path.",
+        f"Move the data of one member at a time. Mount {listed(mounts)}, in place of any mount at that path.",
         *edits,
         mount_in_unit(engine),
         "Then, as root, copy its data. It must be created again, but only if that succeeds:",

@@ -4,7 +4,7 @@ from collections.abc import Iterator
 
 from etcdpilot.diagnosing.cluster_state import CLUSTER, examination_of, quorum_of, statuses_of
 from etcdpilot.diagnosing.faults.manager_steps import on_host
-from etcdpilot.diagnosing.faults.start_faults import entries_of, failed_members
+from etcdpilot.diagnosing.faults.start_faults import failed_members
 from etcdpilot.diagnosing.thresholds import MANY_RESTARTS
 from etcdpilot.libs.identifiers import as_hex
 from etcdpilot.model.advice import Command, Remedy
@@ -59,7 +59,7 @@ def with_embedded_outages(found: list[Finding], evidence: ClusterEvidence) -> li
 
 def unexplained_outsiders(idle: list[MemberView], evidence: ClusterEvidence) -> Iterator[Finding]:
     """Report a host that the member list lacks, also if its examination has shown no more."""
-    for each in idle if entries_of(evidence) else ():
+    for each in idle if evidence.member_list else ():
         if each.entry is None and each.examination.runs is None and not each.faults:
             yield Finding.error(
                 "CLU-032",

@@ -75,7 +75,7 @@ def competing_manifests(member: InstalledMember, manifests: tuple[EtcdManifest, 
     usual = next((each for each in manifests if each.path == MANIFEST), in_force)
     copies = [each for each in manifests if each is not usual]
     differences = [text for each in copies for text in differences_between(usual, each)]
-    what = f"The kubelet reads a second manifest of etcd: {listed(tuple(x.path for x in copies))}."
+    what = f"The kubelet reads a second manifest of etcd: {listed(x.path for x in copies)}."
     why = [READS_ALL, *differences]
     if in_force is not usual:
         what += " It overrides etcd.yaml."
@@ -169,7 +169,7 @@ def reissuing(node: MovedNode) -> Remedy:
     """`kubeadm certs renew` would keep the old SANs, and `init phase` keeps files that exist."""
     if node.missing_keys or not node.release:
         return Remedy(
-            f"In {node.directory}, replace {listed(tuple(node.certificates))} with certificates for {node.new} "
+            f"In {node.directory}, replace {listed(node.certificates)} with certificates for {node.new} "
             f"from the same CAs. The node cannot issue them: it lacks {listed(node.missing_keys or ('kubeadm',))}."
         )
     files = [x for each in node.certificates for x in (each, each.replace(".crt", ".key"))]

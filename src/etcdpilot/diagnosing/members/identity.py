@@ -79,7 +79,7 @@ def all_down(evidence: ClusterEvidence) -> Finding:
     for member in (each for each in evidence.members if not each.answers):
         why, todo[member.name] = why_down(member, evidence)
         by_reason[why.removeprefix(", and").lstrip(":,. ")].append(member.name)
-    reasons = "; ".join(f"{listed(tuple(names))}: {why}" for why, names in by_reason.items())
+    reasons = "; ".join(f"{listed(names)}: {why}" for why, names in by_reason.items())
     kind = "voter" if any(each.answers for each in evidence.members) else "member"
     what, first_todo = f"No {kind} answers. {reasons}.", next(iter(todo.values()), "")
     finding = Finding.critical("CLU-022", CLUSTER, what, "", first_todo)
@@ -133,7 +133,7 @@ def without_reads(
     running = [x for x in evidence.members if x.name in voters and voters[x.name].runs_in_vain]
     if len(running) < quorum.needed or any(shows_no_leader(x, evidence) for x in running):
         return None
-    names = listed(tuple(each.name for each in running))
+    names = listed(each.name for each in running)
     look = regaining(voters, quorum, evidence)
     if any(each.signs.answer and each.signs.answer.is_leader for each in running):
         why = "One calls itself the leader. Its disk hangs, it is overloaded, or it has just lost its peers."
@@ -177,8 +177,7 @@ def regaining(
         if answering
         else ""
     )
-    lost = dict(evidence.desired.lost) if evidence.desired else {}
-    stopped = tuple(x for x, each in voters.items() if each.is_gone and x not in lost)
+    stopped = tuple(x for x, each in voters.items() if each.is_gone and x not in evidence.lost)
     hung = [x.name for x in evidence.members if x.name in stopped and is_hung(x, evidence)]
     restarts = Fix(*(restart_advice(name, evidence) for name in hung))
     stopped = tuple(name for name in stopped if name not in hung)

@@ -16,10 +16,9 @@ from etcdpilot.diagnosing.cluster_state import (
     standing,
     ways_of,
 )
-from etcdpilot.diagnosing.faults.start_faults import entries_of, failed_members
+from etcdpilot.diagnosing.faults.start_faults import failed_members
 from etcdpilot.diagnosing.members.peer_calls import EFFECT, checks_on_host, peer_urls_of
 from etcdpilot.diagnosing.members.peer_rules import pairs_apart
-from etcdpilot.libs.identifiers import as_hex
 from etcdpilot.libs.log_formats import parse_time
 from etcdpilot.model.advice import Advice, Command, Remedy
 from etcdpilot.model.code_names import (
@@ -36,7 +35,7 @@ from etcdpilot.model.code_names import (
     SLOW_DISK,
 )
 from etcdpilot.model.etcd.peer_urls import urls_in
-from etcdpilot.model.findings import Finding, HealthQuestion, Severity
+from etcdpilot.model.findings import Finding, HealthQuestion, Severity, by_severity
 from etcdpilot.model.reports.evidence import ClusterEvidence
 from etcdpilot.model.reports.logs import LogEvent
 from etcdpilot.model.sentences import listed
@@ -128,7 +127,7 @@ def is_between_peers(event: LogEvent, evidence: ClusterEvidence) -> bool:
     is_from_peer = event.refused == "peer" and not event.hosts.isdisjoint(peer_hosts(evidence))
     if is_from_peer or (not event.refused and named_peer_urls(event, evidence)):
         return True
-    ids = {as_hex(each.entry.id) for each in members_of(evidence) if each.entry}
+    ids = evidence.names_by_id
     metrics = metrics_of(evidence).get(event.member)
     misses_peer = metrics is not None and any(x in ids and not on for x, on in metrics.connected)
     return misses_peer and not event.refused
@@ -171,7 +170,7 @@ def with_present_errors(
     for member in sorted(logging):
         errors.append(failing_peer_calls([x for x in of_peers if x.member == member], evidence))
     rest = [x for x in found if x.rule != PEER_CALLS_FAIL or x.where not in logging]
-    return sorted((*rest, *errors), key=lambda finding: finding.severity.rank)
+    return by_severity((*rest, *errors))
 
 
 def failing_peer_calls(events: Sequence[LogEvent], evidence: ClusterEvidence) -> Finding:
@@ -251,7 +250,7 @@ def misses_stopped_container(event: LogEvent, evidence: ClusterEvidence) -> bool
 
 
 def peer_hosts(evidence: ClusterEvidence) -> set[str]:
-    urls = urls_in(*(url for entry in entries_of(evidence) for url in entry.peer_urls))
+    urls = urls_in(*(url for entry in evidence.member_list for url in entry.peer_urls))
     addresses = (address for each in evidence.installed for address in each.seen.addresses)
     return {*addresses, *(url.host for url in urls)}
 
@@ -337,7 +336,7 @@ def finding_for(events: Sequence[LogEvent], evidence: ClusterEvidence) -> Findin
 
 
 def logged_by(events: Sequence[LogEvent]) -> str:
-    return listed(tuple(sorted({each.member for each in events})))
+    return listed(sorted({each.member for each in events}))
 
 
 def course_of(events: Sequence[LogEvent]) -> str:

@@ -62,10 +62,9 @@ RESTARTS = "This restarts {}, unless it loads or defragments its database: "
 def down(evidence: ClusterEvidence) -> Iterator[Finding]:
     """A member that does not answer, by what one more failure would do."""
     quorum = quorum_of(evidence)
-    lost = dict(evidence.desired.lost) if evidence.desired else {}
     for member in members_of(evidence):
         state = standing(member, evidence)
-        if state not in GONE or member.name in lost or member.has_too_many_connections:
+        if state not in GONE or member.name in evidence.lost or member.has_too_many_connections:
             continue
         if (member.status is NOT_ASKED and not evidence.entrances) or not member.is_voter:
             continue  # `stuck_learner` tells of learners
@@ -94,9 +93,8 @@ def down(evidence: ClusterEvidence) -> Iterator[Finding]:
 def with_stops(found: list[Finding], evidence: ClusterEvidence) -> list[Finding]:
     """Tell of `member stop` in place of its symptoms. That comes first if there is no quorum."""
     gone = {each.name for each in evidence.members if standing(each, evidence) in GONE}
-    lost = dict(evidence.desired.lost) if evidence.desired else {}
     for name, since in evidence.stops:
-        if name not in gone or name in lost:
+        if name not in gone or name in evidence.lost:
             continue
         found = [x for x in found if x.where != name or (x.deadline and not x.stops)]
         what = f"The member was stopped with {mention('member stop')} at {time_text(since)}."
@@ -502,7 +500,7 @@ def stuck_learner(evidence: ClusterEvidence) -> Iterator[Finding]:
 
 
 def listed_ids_of(evidence: ClusterEvidence) -> set[int]:
-    return {x.id for x in evidence.entries.value} if isinstance(evidence.entries, Known) else set()
+    return {entry.id for entry in evidence.member_list}
 
 
 def unlisted_members(evidence: ClusterEvidence) -> Iterator[MemberEvidence]:
@@ -540,8 +538,8 @@ def is_left_behind(member: MemberEvidence, evidence: ClusterEvidence) -> bool:
     if isinstance(member.read, Known) or not isinstance(member.status, Known):
         return False
     listed_ids = listed_ids_of(evidence)
-    own_list = member.listed.value if isinstance(member.listed, Known) else ()
-    if listed_ids.isdisjoint(each.id for each in own_list):
+
+    if listed_ids.isdisjoint(each.id for each in member.own_list):
         return False
     statuses = (each for each in statuses_of(evidence).values() if each.member_id in listed_ids)
     return any(each.revision >= member.status.value.revision for each in statuses)

@@ -168,7 +168,7 @@ def has_new_ids(evidence: ClusterEvidence) -> bool:
         return True
     if not (evidence.past and any(start.restored_at for start in evidence.past.starts)):
         return False
-    present = {member.entry.id for member in evidence.members if member.entry}
+    present = {entry.id for entry in evidence.member_entries}
     for member in evidence.installed:
         urls = member.urls_or_default("initial-advertise-peer-urls")
         if member_id(urls, member.options.get("initial-cluster-token", "etcd-cluster")) in present:

@@ -32,7 +32,7 @@ ANNOUNCED = ("initial-advertise-peer-urls", "initial-cluster")
 
 def other_scheme(evidence: ClusterEvidence) -> Iterator[Finding]:
     """etcd changes its member list only with a quorum, so without one the way leads back first."""
-    if evidence.desired is not None and evidence.desired.is_changing:
+    if evidence.is_changing:
         return
     switched = dict(switched_members(evidence))
     for listed_as, real in (("http", "https"), ("https", "http")):
@@ -69,7 +69,7 @@ def other_scheme(evidence: ClusterEvidence) -> Iterator[Finding]:
         yield Finding(
             "CLU-050",
             Severity.ERROR if members_of(evidence) else Severity.CRITICAL,
-            listed(tuple(urls)),
+            listed(urls),
             f"The member list has peer URLs with {listed_as}, but these ports use {real}: "
             f"{quoted(', '.join(urls.values()))}.",
             "Members connect to the URLs in the list, and etcd does not change it when a member starts "
@@ -105,7 +105,7 @@ def unfinished_switch(evidence: ClusterEvidence) -> Iterator[Finding]:
     if not (evidence.installed and quorum_of(evidence).is_complete) or pairs_apart(evidence):
         return
     waiting = []
-    for entry in (each.entry for each in evidence.members if each.entry):
+    for entry in evidence.member_entries:
         options, url = with_files(evidence).get(entry.name, {}), entry.peer_urls[0]
         if options.get("listen-peer-urls", "").partition(":")[0] != urlsplit(url).scheme:
             return

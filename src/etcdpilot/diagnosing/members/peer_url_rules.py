@@ -3,7 +3,7 @@
 from collections.abc import Iterator
 
 from etcdpilot.diagnosing.cluster_state import CLUSTER, members_of, quorum_of
-from etcdpilot.diagnosing.faults.start_faults import entries_of, failed_members
+from etcdpilot.diagnosing.faults.start_faults import failed_members
 from etcdpilot.diagnosing.members.option_risks import options_in_effect
 from etcdpilot.model.addresses import MemberUrl, is_address
 from etcdpilot.model.advice import REPAIR_ON_HOSTS, Act, Advice, Command, Remedy, instruct
@@ -46,7 +46,7 @@ def has_closed_peer_network(evidence: ClusterEvidence) -> bool:
 
 
 def outdated_peer_urls(evidence: ClusterEvidence) -> Iterator[Finding]:
-    if evidence.desired is not None and evidence.desired.is_changing:
+    if evidence.is_changing:
         return
     members = members_of(evidence)
     quorum = quorum_of(evidence)
@@ -99,7 +99,7 @@ def left_urls(evidence: ClusterEvidence) -> Iterator[str]:
             yield from member.stored_urls
     awake = [x for x in evidence.members if x.signs.peer_port is Port.RESPONDS and not x.answers]
     hosts = {url.host for each in awake for url in urls_in(each.url)}
-    entries = entries_of(evidence)
+    entries = evidence.member_list
     old_hosts = {url.host for x in entries for url in urls_in(*x.peer_urls, *x.client_urls)}
     is_reached = any(each.peer and each.peer.port.accepts for each in awake)
     is_elsewhere = all(map(is_address, hosts | old_hosts)) and hosts.isdisjoint(old_hosts)

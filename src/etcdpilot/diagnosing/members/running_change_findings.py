@@ -18,7 +18,7 @@ from etcdpilot.model.code_names import (
     STUCK_LEARNER,
     UNREACHABLE_FROM_HERE,
 )
-from etcdpilot.model.findings import Finding
+from etcdpilot.model.findings import Finding, Severity, by_severity
 from etcdpilot.model.sentences import listed
 from etcdpilot.model.state.locks import RunningChange
 
@@ -58,10 +58,10 @@ def during(
         else:
             others.append(finding)
     if symptoms:
-        severity = min((each.severity for each in symptoms), key=lambda each: each.rank)
+        severity = Severity.worst(each.severity for each in symptoms)
         what = f"Out of service as planned: {change}."
         others.append(Finding(CHANGE_IN_PROGRESS, severity, listed(stopped), what, "", WAIT))
-    return tuple(sorted(others, key=lambda each: each.severity.rank))
+    return tuple(by_severity(others))
 
 
 def other_faults(findings: Sequence[Finding]) -> list[Finding]:

@@ -6,7 +6,6 @@ from datetime import timedelta
 from etcdpilot.diagnosing import thresholds
 from etcdpilot.diagnosing.cluster_state import CLUSTER, metrics_of, statuses_of
 from etcdpilot.diagnosing.wording.option_edits import with_places
-from etcdpilot.libs.identifiers import as_hex
 from etcdpilot.model.advice import Command
 from etcdpilot.model.findings import Finding, Severity
 from etcdpilot.model.knowledge import known_values
@@ -121,9 +120,7 @@ def slowest(histogram: Histogram) -> float:
 
 
 def slow_network(evidence: ClusterEvidence) -> Iterator[Finding]:
-    names = {
-        as_hex(each.entry.id): each.name for each in evidence.members if each.entry is not None
-    }
+    names = evidence.names_by_id
     latencies: dict[frozenset[str], float] = {}
     for name, metrics in metrics_of(evidence).items():
         for other, trips in metrics.round_trips:
@@ -193,7 +190,7 @@ def many_elections(evidence: ClusterEvidence) -> Iterator[Finding]:
         if changes >= max(1, len(times))
         else ""
     )
-    when = f"The logs show elections at {listed(tuple(times[-5:]))}." if times else WITHOUT_TIMES
+    when = f"The logs show elections at {listed(times[-5:])}." if times else WITHOUT_TIMES
     yield Finding(
         "CLU-012",
         Severity.WARNING if is_frequent or has_many_elections(witness, evidence) else Severity.INFO,

@@ -41,7 +41,7 @@ def flaws(evidence: ClusterEvidence) -> Iterator[Finding]:
         yield Finding(
             "VER-001",
             Severity.WARNING if harms else Severity.INFO,
-            listed(tuple(names)),
+            listed(names),
             f"etcd {version} has known bugs: {bugs[0]}{more}.",
             "The explanation of VER-001 lists all of them." if more else "",
             upgrading(version, evidence),
@@ -82,7 +82,7 @@ def unmaintained(evidence: ClusterEvidence) -> Iterator[Finding]:
             )
         yield Finding.warning(
             "VER-005",
-            listed(tuple(names)),
+            listed(names),
             f"etcd {version.major}.{version.minor} is no longer maintained.",
             why,
             way_to_maintained(version, evidence),
@@ -116,7 +116,7 @@ def unknown(evidence: ClusterEvidence) -> Iterator[Finding]:
         yield Finding(
             "VER-006",
             Severity.INFO if is_patch else Severity.WARNING,
-            listed(tuple(names)),
+            listed(names),
             f"etcdpilot does not know etcd {version}. It knows the releases up to {newest}.",
             "Bugs of this release are not reported."
             if is_patch
@@ -137,7 +137,7 @@ def unfinished_upgrade(evidence: ClusterEvidence) -> Iterator[Finding]:
     old = (
         evidence.now.timestamp() - latest > UNFINISHED_UPGRADE.total_seconds() if latest else False
     )
-    versions = "; ".join(f"{listed(tuple(names))} {version}" for version, names in found.items())
+    versions = "; ".join(f"{listed(names)} {version}" for version, names in found.items())
     yield Finding(
         "VER-002",
         Severity.ERROR if old else Severity.WARNING,

@@ -4,7 +4,7 @@ from collections.abc import Iterator, Sequence
 
 from etcdpilot.diagnosing.members.speed import FOR_LATENCY, wrong_clock
 from etcdpilot.diagnosing.thresholds import DISK_RESERVE, SLOW_ROUND_TRIP
-from etcdpilot.model.findings import Finding, Severity
+from etcdpilot.model.findings import Finding, Severity, by_severity
 from etcdpilot.model.reports.hardware import RECOMMENDED, Load, shortcomings
 from etcdpilot.model.reports.host_checks import HostCheck, Link, percentile
 from etcdpilot.model.state.restore_record import DEFAULT_QUOTA
@@ -30,7 +30,7 @@ def host_findings(
         found += little_space(host, quota)
         found += wrong_clock(host.name, {each.name: each.clock_ahead for each in hosts}, BY_CLOCKS)
     found += slow_links(links)
-    return tuple(sorted(found, key=lambda finding: finding.severity.rank))
+    return tuple(by_severity(found))
 
 
 def weak_machine(host: HostCheck, load: Load) -> Iterator[Finding]:

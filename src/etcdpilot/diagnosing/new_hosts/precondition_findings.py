@@ -149,7 +149,7 @@ def blocked_member(links: list[Link], ports: list[int], peer_port: int, remedy: 
     """It is an error if the peer port is closed to a member. The client port may be meant to be."""
     first, sources = links[0], tuple(link.source for link in links)
     reasons = "; ".join(dict.fromkeys(why.rstrip(".") for x in links for _, why in x.blocked))
-    closed = f"{first.address}, port{'s' if ports[1:] else ''} {listed(tuple(map(str, ports)))}"
+    closed = f"{first.address}, port{'s' if ports[1:] else ''} {listed(map(str, ports))}"
     between_members = [link for link in links if link.source != HERE]
     if any(peer_port in dict(link.blocked) for link in between_members):
         severity, why = Severity.ERROR, "Members must reach each other in both directions."

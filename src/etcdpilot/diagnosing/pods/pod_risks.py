@@ -54,7 +54,7 @@ def pod_risks(evidence: ClusterEvidence, pods: PodsEvidence) -> Iterator[Finding
 
 
 def names(pods: Sequence[PodReport]) -> str:
-    return listed(tuple(each.name for each in pods))
+    return listed(each.name for each in pods)
 
 
 def tolerated(pods: PodsEvidence) -> int:
@@ -271,9 +271,7 @@ def with_claims(found: list[Finding], evidence: ClusterEvidence) -> list[Finding
     if not isinstance(manager, InPods):
         return with_own_claims(found, evidence)
     if doomed := [each for each in manager.volumes if each.doomed]:
-        what = (
-            f"The claim of {listed(tuple(x.pod for x in doomed))} was deleted, and is Terminating."
-        )
+        what = f"The claim of {listed(x.pod for x in doomed)} was deleted, and is Terminating."
         why = "As soon as such a pod is deleted or evicted, it loses its volume."
         remedy = Remedy("Delete no pod.", *steps_to_keep(doomed, manager))
         cause = Finding(EPHEMERAL_DATA, Severity.CRITICAL, CLUSTER, what, why, remedy)

@@ -6,7 +6,7 @@ from etcdpilot.diagnosing.cluster_state import quorum_of, standings_of_voters
 from etcdpilot.diagnosing.summary.five_questions import OF_DIFFERENT_DATA, why_nothing_is_known
 from etcdpilot.model.code_names import NO_LEADER, NO_QUORUM, PEER_CALLS_FAIL, UNKNOWN_CRASH
 from etcdpilot.model.findings import Finding, HealthQuestion
-from etcdpilot.model.reports.evidence import ClusterEvidence, active_alarms
+from etcdpilot.model.reports.evidence import ClusterEvidence
 from etcdpilot.model.reports.health_answers import HealthAnswers, Reply
 from etcdpilot.model.sentences import listed
 
@@ -24,7 +24,7 @@ def effect_of(evidence: ClusterEvidence, health: HealthAnswers) -> str:
         return ""
     if set(service.rules).intersection(OF_DIFFERENT_DATA):
         return "has members with different data"
-    if alarms := tuple(dict.fromkeys(each.type.value for each in active_alarms(evidence))):
+    if alarms := [each.value for each in evidence.alarm_types]:
         return f"refuses writes ({listed(alarms)})"
     if not any(each.signs.proves_quorum for each in evidence.members):
         if service.reply is Reply.NO:

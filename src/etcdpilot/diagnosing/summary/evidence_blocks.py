@@ -63,12 +63,12 @@ def with_warnings(blocks: list[MemberBlock], evidence: ClusterEvidence) -> list[
 
 def with_answered_data(block: MemberBlock, evidence: ClusterEvidence) -> MemberBlock:
     """Add what a member says of its data, if its files were not read."""
-    member = next((each for each in evidence.members if each.name == block.member), None)
+    member = evidence.member(block.member)
     if block.data or member is None or member.is_foreign or not isinstance(member.status, Known):
         return block
     status = member.status.value
-    entries = member.listed.value if isinstance(member.listed, Known) else ()
-    cluster_id, names = as_hex(status.header.cluster_id), names_in(entries)
+
+    cluster_id, names = as_hex(status.header.cluster_id), names_in(member.own_list)
     data = DataOutline(cluster_id, names, status.raft_index, status.raft_applied_index)
     return replace(block, data=data)
 
@@ -117,7 +117,7 @@ def blocks_of_hosts(evidence: ClusterEvidence) -> Iterator[MemberBlock]:
             )
     for each in unexamined:
         block = MemberBlock(redacted(each.name), probes=failed_checks(each))
-        member = next((x for x in evidence.members if x.name == each.name), None)
+        member = evidence.member(each.name)
         if member and standing(member, evidence).is_out_of_reach:
             probes = (*block.probes, failed_request(member, evidence))
             block = replace(block, probes=probes, options=options_behind(block, each))

@@ -47,7 +47,7 @@ def gaps(evidence: ClusterEvidence) -> Iterator[Advice]:
 
         yield from start_gaps(evidence)
     for gap in dict.fromkeys(each.gap for each in evidence.logs if each.gap):
-        names = listed(tuple(each.member for each in evidence.logs if each.gap == gap))
+        names = listed(each.member for each in evidence.logs if each.gap == gap)
         yield f"the last hour in the log of {names}: " + gap
     yield from event_gaps(evidence)
     yield from evidence.unseen_certificates
@@ -159,7 +159,7 @@ def missing(what: str, members: list[MemberEvidence], field: str) -> Iterator[Ad
                 member.name
             )
     for why, names in reasons.items():
-        where = "" if len(names) == len(members) else f" of {listed(tuple(names))}"
+        where = "" if len(names) == len(members) else f" of {listed(names)}"
         yield f"{what}{where}: " + why
 
 

@@ -36,7 +36,7 @@ from etcdpilot.model.etcd.comparison import TOO_LARGE, comparable
 from etcdpilot.model.findings import Finding, HealthQuestion
 from etcdpilot.model.knowledge import Unknown
 from etcdpilot.model.reports.backups import HashCheck, HashResult
-from etcdpilot.model.reports.evidence import ClusterEvidence, active_alarms
+from etcdpilot.model.reports.evidence import ClusterEvidence
 from etcdpilot.model.reports.health_answers import HealthAnswer, HealthAnswers, Reply, against
 from etcdpilot.model.reports.histories import digests_in
 from etcdpilot.model.reports.member_snapshots import Checksum, MemberSnapshot, SnapshotOrigin
@@ -132,7 +132,7 @@ def service_denial(evidence: ClusterEvidence, findings: Sequence[Finding]) -> He
     quorum = quorum_of(evidence)
     if faults := errors(*OF_DIFFERENT_DATA):
         return HealthAnswer.no("the members have different data", faults)
-    alarms = tuple(dict.fromkeys(alarm.type.value for alarm in active_alarms(evidence)))
+    alarms = [each.value for each in evidence.alarm_types]
     if alarms:
         return HealthAnswer.no(f"etcd has raised {listed(alarms)}", errors(*OF_ALARMS))
     if all_have_failed(evidence):
@@ -152,7 +152,7 @@ def service_denial(evidence: ClusterEvidence, findings: Sequence[Finding]) -> He
     if faults := errors(FAILED_WRITE):
         return HealthAnswer.no("a test write has failed", faults)
     if faults := errors(PEER_CALLS_FAIL):
-        names = listed(tuple(dict.fromkeys(each.where for each in faults)))
+        names = listed(dict.fromkeys(each.where for each in faults))
         return HealthAnswer.no(f"not fully, because connections to peers fail at {names}", faults)
     return None
 

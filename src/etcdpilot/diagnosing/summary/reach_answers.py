@@ -86,14 +86,14 @@ def weakest(answers: Mapping[str, HealthAnswer]) -> HealthAnswer:
             names.setdefault(answer.reason, []).append(name)
     if len(names[worst.reason]) == len(answers):
         return worst
-    parts = (f"{reason} ({listed(tuple(each))})" for reason, each in names.items())
+    parts = (f"{reason} ({listed(each)})" for reason, each in names.items())
     return replace(worst, reason="; ".join(parts))
 
 
 def clients_answer(evidence: ClusterEvidence, findings: Sequence[Finding]) -> HealthAnswer:
     """Answer whether clients can reach every voter at the URLs that it advertises."""
     if refusals := [finding for finding in findings if finding.consumer]:
-        programs = listed(tuple(dict.fromkeys(each.consumer for each in refusals)))
+        programs = listed(dict.fromkeys(each.consumer for each in refusals))
         return HealthAnswer.no(f"the members refuse the certificate of {programs}", refusals)
     if faults := against(HealthQuestion.CLIENTS, findings, OF_ADDRESSES):
         reason = IN_THE_WAY.get(faults[0].rule, "an address or API that clients use does not work")

@@ -11,6 +11,7 @@ from etcdpilot.diagnosing.cluster_state import (
     standing,
     statuses_of,
 )
+from etcdpilot.diagnosing.database.data_rules import alarmed_member
 from etcdpilot.diagnosing.members.membership_rules import listed_ids_of
 from etcdpilot.diagnosing.members.running_change_findings import during
 from etcdpilot.libs.identifiers import as_hex
@@ -138,9 +139,9 @@ def with_lag(rows: Sequence[MemberRow], leader: str | None) -> list[MemberRow]:
 
 def alarms_of(evidence: ClusterEvidence) -> tuple[str, ...]:
     """Word each alarm, such as `NOSPACE of etcd-0`."""
-    names = {member.entry.id: member.name for member in evidence.members if member.entry}
+
     alarms = evidence.alarms.value if isinstance(evidence.alarms, Known) else ()
-    texts = (f"{x.type.value} of {names.get(x.member_id, as_hex(x.member_id))}" for x in alarms)
+    texts = (f"{x.type.value} of {alarmed_member(x, evidence)}" for x in alarms)
     return tuple(sorted(texts))
 
 

@@ -115,7 +115,7 @@ def doctor_result(diagnosis: Diagnosis) -> TaskResult:
     claims = tuple(f"{EPHEMERAL_DATA} {name}" for name in diagnosis.evidence.reached_hosts)
     skipped = tuple(replace(each, except_keys=claims) for each in skipped_checks(diagnosis))
     if errors:
-        text = f"found {listed(tuple(dict.fromkeys(each.rule for each in errors)))}"
+        text = f"found {listed(dict.fromkeys(each.rule for each in errors))}"
         return TaskResult(Task.DOCTOR, Outcome.FAILED, text, troubles, skipped)
     minor = f"no errors; {len(findings)} less urgent: " + Command("doctor")
     summary = minor if findings else "no findings"
@@ -146,7 +146,7 @@ def skipped_checks(diagnosis: Diagnosis) -> Iterator[SkippedCheck]:
     if rules & {OUTDATED_STATE, CLUSTER_UNOPENED}:
         yield SkippedCheck(except_codes=OF_AVAILABILITY)
         return
-    if desired and desired.is_changing:
+    if evidence.is_changing:
         yield SkippedCheck(
             codes=(INTERRUPTED_CHANGE, DRIFTED, NEXT_START_FAILS, NEXT_START_LOSES_DATA)
         )

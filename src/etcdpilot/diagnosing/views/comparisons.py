@@ -4,7 +4,6 @@ from collections.abc import Iterator, Sequence
 from copy import replace
 
 from etcdpilot.diagnosing.cluster_state import is_on, quorum_of, statuses_of
-from etcdpilot.diagnosing.faults.start_faults import entries_of
 from etcdpilot.diagnosing.views.member_mistakes import MemberComparison, Mistake
 from etcdpilot.diagnosing.wording.option_edits import restart_with, target_of
 from etcdpilot.model.addresses import MemberUrl
@@ -247,7 +246,7 @@ def kept_out_by(member: MemberComparison) -> list[MemberComparison]:
     if member.entry is None or not member.state.works:
         return []
     outside = [each for each in member.remote_peers if not each.state.works]
-    if len(entries_of(member.evidence)) == 1:  # it may be the one that has begun alone by mistake
+    if len(member.evidence.member_list) == 1:  # it may be the one that has begun alone by mistake
         outside = [each for each in outside if each.value("initial-cluster-state") == "existing"]
     if is_local(*member.entry.peer_urls):
         return [each for each in outside if (each.fails and not each.crash) or must_join(each)]
@@ -266,7 +265,7 @@ def loopback_finding(
 ) -> Finding:
     assert member.entry is not None
     name, url = member.installed.name, member.entry.peer_urls[0]
-    names = listed(tuple(sorted(each.name for each in outside)))
+    names = listed(sorted(each.name for each in outside))
     effect = f"a loopback address, which {names} cannot reach from another host."
     if is_local(*member.entry.peer_urls):
         what = f"Its peer URL {url} is {effect}"

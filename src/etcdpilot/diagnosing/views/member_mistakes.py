@@ -14,7 +14,7 @@ from typing import TYPE_CHECKING, Any
 from msgspec import Struct, field
 
 from etcdpilot.diagnosing.cluster_state import is_on, standing
-from etcdpilot.diagnosing.faults.start_faults import entries_of, running_name
+from etcdpilot.diagnosing.faults.start_faults import running_name
 from etcdpilot.model.addresses import MemberUrl, is_address
 from etcdpilot.model.advice import Advice
 from etcdpilot.model.edits import MemberEdit
@@ -214,7 +214,7 @@ class MemberComparison:
     @cached_property
     def entry(self) -> MemberEntry | None:
         """Return the entry of the member list that has the name in this member's files, if any."""
-        return next((x for x in entries_of(self.evidence) if x.name == self.installed.name), None)
+        return next((x for x in self.evidence.member_list if x.name == self.installed.name), None)
 
     @cached_property
     def remote_peers(self) -> list[MemberComparison]:

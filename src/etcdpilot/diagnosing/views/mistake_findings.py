@@ -55,7 +55,7 @@ RULES = (comparisons.wrong_urls, comparisons.wrong_bootstrap, comparisons.unlike
 
 def with_mistakes(found: list[Finding], evidence: ClusterEvidence) -> list[Finding]:
     """A cause is as severe as the worst finding. If its cure is certain, other advice waits."""
-    worst = min((Severity.ERROR, *(x.severity for x in found)), key=lambda each: each.rank)
+    worst = Severity.worst((Severity.ERROR, *(x.severity for x in found)))
     members, causes = views_of(evidence), []
     if shared := shared_name(members, worst):
         return [shared, *(waiting_for(shared, x) if x.severity.is_bad else x for x in found)]
@@ -213,7 +213,7 @@ def shared_name(members: Sequence[MemberComparison], severity: Severity) -> Find
         remedies.append(remedy_for(member, [Mistake("CLU-070", "", "", changes, is_guess=True)]))
     if len(urls) < len(names):
         remedies = [Fix("Give each its own name, or run this again with the hosts of all.")]
-    hosts = listed(tuple(each.installed.host or each.installed.where for each in members))
+    hosts = listed(each.installed.host or each.installed.where for each in members)
     what = clean(f"{len(members)} members have the same `name`, {members[0].name}: on {hosts}.")
     why = "etcd takes them for one member with several peer URLs. None has data yet."
     return Finding("CLU-070", severity, CLUSTER, what, why).with_fix(Fix(*remedies))

@@ -206,7 +206,7 @@ def outside_volumes(member: InstalledMember, in_use: str) -> Iterator[Finding]:
     what = f"etcd keeps its data inside its container: `--data-dir` is {in_use}, which is on no hostPath volume."
     why = "All that it serves is lost when the kubelet replaces the container."
     if folders:
-        why += f" It does not use the data that its host has in {listed(tuple(folders))}."
+        why += f" It does not use the data that its host has in {listed(folders)}."
     source = next(iter(folders), in_use)
     edited = replace(manifest, text=with_host_mount(manifest.text, source, in_use))
     task = f"Then mount {source} of the host at {in_use}. The kubelet restarts etcd with the data from there, "

@@ -3,7 +3,6 @@
 import re
 from collections.abc import Iterator, Mapping
 
-from etcdpilot.diagnosing.faults.start_faults import entries_of
 from etcdpilot.diagnosing.views.member_mistakes import MemberComparison, Mistake
 from etcdpilot.diagnosing.wording.option_edits import target_of
 from etcdpilot.model.advice import Act, instruct
@@ -28,7 +27,7 @@ def without_options(member: MemberComparison) -> Iterator[Mistake]:
 
     The unit of a package still gives it a name and a data directory, so it may run, on localhost.
     """
-    entries = entries_of(member.evidence)
+    entries = member.evidence.member_list
     peers = [member.peer_url, *urls_in(*(url for each in entries for url in each.peer_urls))]
     is_expected = any(x.host in member.seen.addresses and not x.is_loopback for x in peers)
     is_expected |= "listen-client-urls" in member.served

@@ -20,7 +20,7 @@ def opening(ports: Sequence[int], hosts: str, firewall: Firewall | None, peer_po
     """
     if firewall is None:
         return Remedy(
-            f"Open TCP port {listed(tuple(map(str, ports)))} in the packet filter of {hosts}, and in "
+            f"Open TCP port {listed(map(str, ports))} in the packet filter of {hosts}, and in "
             "firewalls and security groups on the way. No active firewall was found there."
         )
     sources = tuple(dict.fromkeys(filter(None, (*firewall.members, firewall.caller))))
@@ -103,4 +103,4 @@ def outside_zones(known: Sequence[str], firewall: Firewall) -> str:
     """Return the end of a sentence that names the zones in which a port stays closed."""
     opened = {firewall.zone, *(zone_of(each, firewall) for each in known)}
     others = sorted({zone for zone, _ in firewall.source_zones} - opened)
-    return f", except those that are bound to {listed(tuple(others))}" if others else ""
+    return f", except those that are bound to {listed(others)}" if others else ""

@@ -29,7 +29,7 @@ from etcdpilot.features.monitor.exported_metrics import ClusterLook, KnownBackup
 from etcdpilot.model.code_names import DIFFERENT_DATA
 from etcdpilot.model.errors import EtcdpilotError
 from etcdpilot.model.etcd.comparison import Effort, comparable
-from etcdpilot.model.findings import Finding
+from etcdpilot.model.findings import Finding, by_severity
 from etcdpilot.model.reports.certificate_rows import CertificateRow
 from etcdpilot.model.reports.depth import Depth
 from etcdpilot.model.reports.diagnosis import Diagnosis
@@ -153,7 +153,7 @@ def with_findings_of_hosts(found: Diagnosis, full: Diagnosis) -> Diagnosis:
     members = replace(members, hosts=(), findings=(), consumers=(), probes=(), room=())
     from_members = {each.rule for each in (*rules.diagnose(members), *found.findings)}
     more = (each for each in full.findings if each.rule not in from_members)
-    findings = sorted((*found.findings, *more), key=lambda each: each.severity.rank)
+    findings = by_severity((*found.findings, *more))
     evidence = replace(found.evidence, desired=full.evidence.desired)
     return replace(found, evidence=evidence, findings=tuple(findings))
 

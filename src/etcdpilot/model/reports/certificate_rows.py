@@ -111,7 +111,7 @@ class CertificateReport(Struct, frozen=True):
                     common = replace(common, isolates=(row.place,))
                 titles.setdefault((common, "" if is_shared else title), []).append(title)
         sentences = (
-            replace(finding, what=f"{listed(tuple(dict.fromkeys(names)))} {finding.what}.")
+            replace(finding, what=f"{listed(dict.fromkeys(names))} {finding.what}.")
             for (finding, _), names in titles.items()
         )
         return tuple(sorted(sentences, key=lambda each: (each.severity.rank, not each.stops)))

@@ -111,7 +111,7 @@ class NeededTunnel(Struct, frozen=True):
 def describe_tunnels(tunnels: Sequence[NeededTunnel]) -> Iterator[str]:
     for reason, is_refused in dict.fromkeys((x.reason, x.is_refused) for x in tunnels):
         alike = (x.member for x in tunnels if (x.reason, x.is_refused) == (reason, is_refused))
-        names = listed(tuple(sorted(alike)))
+        names = listed(sorted(alike))
         if is_refused:
             yield f"No route to {names}: {reason.value}, and {NO_FORWARDING}."
         else:

@@ -12,6 +12,7 @@ from typing import TYPE_CHECKING
 
 from msgspec import Struct
 
+from etcdpilot.libs.identifiers import as_hex
 from etcdpilot.model.advice import Advice, Command
 from etcdpilot.model.etcd.answers import Alarm, AlarmType
 from etcdpilot.model.etcd.space import SpaceForecast
@@ -229,6 +230,11 @@ class MemberEvidence(Struct, frozen=True):
         return self.connections is not None and self.connections.are_too_many
 
     @property
+    def own_list(self) -> tuple[MemberEntry, ...]:
+        """Return its own copy of the member list, or nothing if it has given none."""
+        return self.listed.value if isinstance(self.listed, Known) else ()
+
+    @property
     def is_voter(self) -> bool:
         """Tell whether the member list has it, and not as a learner."""
         return self.entry is not None and not self.entry.is_learner
@@ -399,6 +405,36 @@ class ClusterEvidence(Struct, frozen=True):
         return tuple(f"certificates of {place}: {why}" for place, why in self.unseen_places)
 
     @property
+    def is_changing(self) -> bool:
+        """Tell whether a command changes the cluster now. Only a cluster file's state shows it."""
+        return self.desired is not None and self.desired.is_changing
+
+    @property
+    def lost(self) -> dict[str, str]:
+        """Say by member what became of its data, if the records show that it is missing or old."""
+        return dict(self.desired.lost) if self.desired else {}
+
+    @property
+    def member_list(self) -> tuple[MemberEntry, ...]:
+        """Return the member list, or nothing if no member gave it."""
+        return self.entries.value if isinstance(self.entries, Known) else ()
+
+    @property
+    def member_entries(self) -> list[MemberEntry]:
+        """Return the entries of the members. Without a member list, they may be recorded ones."""
+        return [member.entry for member in self.members if member.entry]
+
+    @property
+    def names_by_id(self) -> dict[str, str]:
+        """Return the name of each member that has an entry, by its hex ID."""
+        return {as_hex(member.entry.id): member.name for member in self.members if member.entry}
+
+    @property
+    def alarm_types(self) -> tuple[AlarmType, ...]:
+        """Return each kind of alarm that is active, once."""
+        return tuple(dict.fromkeys(alarm.type for alarm in active_alarms(self)))
+
+    @property
     def events(self) -> list[LogEvent]:
         """Return the events in the recent logs of all members."""
         events: list[LogEvent] = []
@@ -461,6 +497,9 @@ class ClusterEvidence(Struct, frozen=True):
     def reached_hosts(self) -> dict[str, HostObservation]:
         """Return the observation of each host that was reached, by the name of its member."""
         return known_values((host.name, host.observed) for host in self.hosts)
+
+    def member(self, name: str) -> MemberEvidence | None:
+        return next((member for member in self.members if member.name == name), None)
 
     def host(self, member: str) -> HostEvidence | None:
         """Return the evidence about the host of this member of the cluster file, if any."""

@@ -71,7 +71,7 @@ def merged(alike: Sequence[Finding]) -> Finding:
     subjects = tuple(dict.fromkeys(finding.subject for finding in alike))
     lines = list(places_by_text)
     if len(lines) > 1 and len(subjects) > 1:
-        lines = [f"{listed(tuple(places))}: {text}" for text, places in places_by_text.items()]
+        lines = [f"{listed(places)}: {text}" for text, places in places_by_text.items()]
     what = "\n".join(lines)
     return replace(alike[0], where=listed(subjects), what=what, container="", place_name="")
 

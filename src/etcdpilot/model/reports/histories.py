@@ -141,7 +141,7 @@ def strangers_among(copies: Copies) -> list[DataCopy]:
 
 
 def names_in(history: History) -> str:
-    return listed(tuple(sorted(each.name for each in history)))
+    return listed(sorted(each.name for each in history))
 
 
 def summary_of(history: History) -> str:

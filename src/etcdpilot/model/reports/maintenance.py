@@ -13,7 +13,7 @@ from msgspec import Struct
 from etcdpilot.model.advice import Advice, Command, Remedy
 from etcdpilot.model.code_names import CHANGE_IN_PROGRESS, EPHEMERAL_DATA, WRONG_HOST_CLOCK
 from etcdpilot.model.errors import EtcdpilotError, Refused
-from etcdpilot.model.findings import Finding, Severity
+from etcdpilot.model.findings import Finding, Severity, by_severity
 from etcdpilot.model.json_values import AwareTime
 
 UNCHECKED = "unchecked"  # begins the key of a skipped check
@@ -397,7 +397,7 @@ class ProblemList(Struct, frozen=True):
         for each in findings:
             is_accepted = each.severity is Severity.WARNING and Trouble.of(each).key in keys
             judged.append(replace(each, severity=Severity.INFO) if is_accepted else each)
-        return tuple(sorted(judged, key=lambda each: each.severity.rank))
+        return tuple(by_severity(judged))
 
     def beyond(self, findings: Sequence[Finding]) -> tuple[OpenProblem, ...]:
         """List the errors and warnings that these findings do not show."""

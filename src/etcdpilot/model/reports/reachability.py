@@ -103,7 +103,7 @@ class LostMemberProbes(Struct, frozen=True):
         verb = "is" if len(self.alive) == 1 else "are"
         seen = (f"{host} reaches {name} at {url}." for name, (url, host) in self.alive.items())
         return Refused(
-            f"{listed(tuple(self.alive))} {verb} not lost, and may accept writes.",
+            f"{listed(self.alive)} {verb} not lost, and may accept writes.",
             why=" ".join(seen),
             remedy=Remedy(remedy, STOP_THEM),
             code="REF-044",

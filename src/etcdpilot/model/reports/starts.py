@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import stat
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field
 from enum import Enum, auto
@@ -195,6 +196,11 @@ class ListedFile:
     mode: int  # with its type
     changed: float  # its ctime
     stamp: str = field(default="", compare=False)  # see `hosts/scripts/file_stamps.py`
+
+    @staticmethod
+    def regular(path: str, size: int) -> ListedFile:
+        """Describe a file for a reader of its content, which needs no owner or time."""
+        return ListedFile(path, size, 0, "", stat.S_IFREG, 0.0)
 
 
 class FileState(Enum):

@@ -52,7 +52,7 @@ from etcdpilot.observing.certificates.consumer_trust_checks import (
 )
 from etcdpilot.observing.certificates.foreign_certificate_files import collect_used
 from etcdpilot.observing.certificates.host_certificates import CertificateInput, collect_host
-from etcdpilot.observing.certificates.member_hosts import Hosts, look_at_hosts
+from etcdpilot.observing.certificates.member_hosts import look_at_hosts
 from etcdpilot.observing.certificates.port_certificates import (
     collect_port,
     parse_chains,
@@ -65,7 +65,7 @@ from etcdpilot.observing.certificates.verdicts import (
 )
 from etcdpilot.observing.installed.dated_certificates import content_of
 from etcdpilot.observing.members.member_status import ask
-from etcdpilot.observing.members.signs import membership
+from etcdpilot.observing.members.signs import Hosts, membership
 from etcdpilot.observing.probes.served_certificates import chains_at, ports_of_cluster
 from etcdpilot.pki.certificate_parser import chain_or_nothing, key_matches
 from etcdpilot.pki.remedies import issue_again

@@ -127,7 +127,7 @@ def undelivered(seen: SeenClient, former: ClientCopy, inputs: CertificateInput) 
     if signer_of(former, inputs) is None:
         severity, fate = Severity.WARNING, "members reject since its CA was replaced"
     elif is_of_old_authority(former, inputs):
-        severity = min(severity, Severity.WARNING, key=lambda each: each.rank)
+        severity = Severity.worst((severity, Severity.WARNING))
         why += " Members will reject the former one after the next phase of the rotation."
     if successor := successor_of(client, former, inputs):
         severity = max(severity, Severity.WARNING, key=lambda each: each.rank)

@@ -17,8 +17,7 @@ from etcdpilot.model.spec.files import AuthorityBundle, FileSpec, Text
 from etcdpilot.model.state.observation import HostObservation
 from etcdpilot.observing.installed.local_consumers import FILES
 from etcdpilot.observing.members.cluster_observation import Files, look
-
-Hosts = tuple[tuple[str, Known[HostObservation] | Unknown], ...]
+from etcdpilot.observing.members.signs import Hosts
 
 
 async def look_at_hosts(

@@ -77,7 +77,7 @@ async def started_with_another_ca(
     if any(each.no_answer is NoAnswer.TLS_FAILED for each in asked):  # not only timeouts
         yield Finding.error(
             "TLS-021",
-            listed(tuple(each.name for each in stale)),
+            listed(each.name for each in stale),
             "etcd still trusts another CA than its `trusted-ca-file` has now.",
             f"It refuses {own.certificate_file} of that CA. etcd reads its CA only at its start, but its "
             "certificate for each connection. So new connections of peers fail too.",
@@ -135,7 +135,7 @@ async def stray_finding(
     issuers = f"Its issuer is {quoted(own)}, not {quoted(theirs)}."
     if own == theirs:
         issuers = f"Both CAs are called {quoted(own)}, but their keys differ."
-    names = listed(tuple(each.name for each in sound))
+    names = listed(each.name for each in sound)
     return Finding.error(
         "TLS-021",
         stray.name,
@@ -175,9 +175,9 @@ async def reissuing(
     )
     if signer is None or any(b"PRIVATE" in each for each in files):  # the commands would move keys
         place = f"on {signer.host}" if signer else "not beside their CA file"
-        copy = f" Copy {listed(tuple(cas))} from {sound[0].host}." if cas else ""
+        copy = f" Copy {listed(cas)} from {sound[0].host}." if cas else ""
         return Remedy(
-            f"The key of their CA is {place}. With it, issue {listed(tuple(leaves))} "
+            f"The key of their CA is {place}. With it, issue {listed(leaves)} "
             f"again, with the same names.{copy}",
             restart,
         )

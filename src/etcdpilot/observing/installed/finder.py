@@ -131,7 +131,7 @@ def explain_empty_search(
 
 def nothing_found(searches: Mapping[str, EmptySearch]) -> SpecError:
     """Do not advise --endpoints: if those do not answer, their advice is --host."""
-    hosts = listed(tuple(searches))
+    hosts = listed(searches)
     advice = Remedy(*(Remedy(each.evidence, each.advice) for each in searches.values()))
     if any(each.reason != NONE_THERE for each in searches.values()):
         return SpecError(f"The search for etcd on {hosts} is incomplete.", remedy=advice)

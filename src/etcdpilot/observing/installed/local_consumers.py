@@ -86,11 +86,15 @@ def consumers_in(where: str, files: dict[str, str]) -> tuple[Consumer, ...]:
     return tuple(found)
 
 
-def apisix_hosts(text: str) -> tuple[str, ...]:
+def apisix_sections(document: Any) -> list[dict[str, Any]]:
     """Before APISIX 3, the section `etcd` is not below `deployment`."""
-    document = document_of(text)
     parents = (*mappings(document, "deployment"), document)
-    hosts = next((each.get("host") for at in parents for each in mappings(at, "etcd")), None)
+    return [each for parent in parents for each in mappings(parent, "etcd")]
+
+
+def apisix_hosts(text: str) -> tuple[str, ...]:
+
+    hosts = next((each.get("host") for each in apisix_sections(document_of(text))), None)
     return tuple(each for each in elements(hosts) or [hosts] if isinstance(each, str))
 
 
@@ -109,11 +113,7 @@ def patroni_file(document: Any, key: str) -> str:
 
 
 def apisix_tls(document: Any) -> dict[str, Any]:
-    parents = (*mappings(document, "deployment"), document)
-    sections = (
-        tls for at in parents for etcd in mappings(at, "etcd") for tls in mappings(etcd, "tls")
-    )
-    return next(sections, {})
+    return next((tls for etcd in apisix_sections(document) for tls in mappings(etcd, "tls")), {})
 
 
 def apisix_certificate(document: Any) -> str:

@@ -9,7 +9,7 @@ from copy import replace
 from etcdpilot.hosts.scripts.script_output import Answers, answers
 from etcdpilot.model.errors import HostFailed
 from etcdpilot.model.redaction import redacted
-from etcdpilot.model.reports.member_blocks import ManagerReport, MemberBlock, QuotedLine
+from etcdpilot.model.reports.member_blocks import MemberBlock
 from etcdpilot.model.spec.containers import ENGINE_LOG, OWN_ENGINE
 from etcdpilot.model.state.installed import MachineAccess
 from etcdpilot.observing.starts.log_endings import plain_lines
@@ -17,6 +17,7 @@ from etcdpilot.observing.starts.log_excerpts import excerpt_of
 from etcdpilot.observing.starts.manager_views import (
     HostClock,
     container_process,
+    engine_report,
     inspected,
     timed_journal,
     unit_process,
@@ -80,12 +81,12 @@ def failed_containers(said: Answers) -> Iterator[MemberBlock]:
         said["engine"], said["container"], said["container-log"], strict=False
     ):
         if container := inspected(text):
-            process, error = container_process(container, clock), container["State"].get("Error")
+            process = container_process(container, clock)
             log = excerpt_of((line, None) for line in plain_lines(lines))
             yield MemberBlock(
                 f"container {str(container.get('Name', '')).lstrip('/')}",
                 process,
-                ManagerReport(engine, True, error=QuotedLine(redacted(error))) if error else None,
+                engine_report(container, engine),
                 log=clock.converted(log, process.since),
                 is_member=False,
             )

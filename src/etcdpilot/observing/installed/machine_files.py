@@ -23,6 +23,14 @@ def text_or_nothing(machine: MachineAccess, path: str) -> str:
         return ""
 
 
+def why_unread(machine: MachineAccess, path: str) -> OSError | None:
+    try:
+        machine.read(path)
+    except OSError as error:
+        return error
+    return None
+
+
 def start_file(machine: MachineAccess, path: str, role: FileRole) -> StartFile:
     return StartFile(path, role, text_of(machine, path))
 

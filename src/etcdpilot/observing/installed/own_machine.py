@@ -24,6 +24,7 @@ from etcdpilot.model.spec.certificates import CLIENT_AUTH, CertificateFacts
 from etcdpilot.model.spec.cluster import ClientAccess
 from etcdpilot.model.state.installed import InstalledMember, MachineAccess
 from etcdpilot.observing.installed.installations import certificate_at, find_etcds
+from etcdpilot.observing.installed.machine_files import why_unread
 
 ACCEPT_SECONDS = 0.3
 # Client certificates as kubeadm, k3s, k0s, kubespray and the usual tutorials call them, beside the
@@ -329,11 +330,3 @@ def for_clients(machine: MachineAccess, certificate: str) -> CertificateFacts | 
     facts = certificate_at(machine, certificate)
     usages = set(facts.extended_usages) if facts else set()
     return facts if not usages or usages & {CLIENT_AUTH, "any"} else None
-
-
-def why_unread(machine: MachineAccess, path: str) -> OSError | None:
-    try:
-        machine.read(path)
-    except OSError as error:
-        return error
-    return None

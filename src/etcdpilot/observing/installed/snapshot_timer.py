@@ -12,6 +12,7 @@ from etcdpilot.libs.systemd_files import ServiceUnit
 from etcdpilot.model.state.adoptable import SnapshotTimer
 from etcdpilot.model.state.installed import FileRole, InstalledMember, MachineAccess
 from etcdpilot.model.state.observation import Marker
+from etcdpilot.observing.installed.machine_files import text_or_nothing, why_unread
 from etcdpilot.rendering.marker import read_marker
 from etcdpilot.rendering.schedule import UNITS, schedule_in_timer
 
@@ -34,7 +35,7 @@ def read_timer(member: InstalledMember, machine: MachineAccess) -> SnapshotTimer
     service, timer = f"{UNITS}/{unit}.service", f"{UNITS}/{unit}.timer"
     enabled = f"{UNITS}/{starter}.service.wants/{unit}.timer"
     machine.expect((service, timer, enabled, *marker_paths(member)))
-    text = text_of(machine, service)
+    text = text_or_nothing(machine, service)
     if not text.startswith("# Written by etcdpilot"):
         return None
     match ServiceUnit([text]).words("ExecStart"):
@@ -43,8 +44,8 @@ def read_timer(member: InstalledMember, machine: MachineAccess) -> SnapshotTimer
             return SnapshotTimer(
                 directory,
                 keep,
-                schedule_in_timer([text_of(machine, timer)]),
-                is_enabled=exists(machine, enabled),
+                schedule_in_timer([text_or_nothing(machine, timer)]),
+                is_enabled=why_unread(machine, enabled) is None,
                 certificate=options.get("--cert", ""),
                 key=options.get("--key", ""),
             )
@@ -61,22 +62,7 @@ def marker_of(member: InstalledMember) -> Marker | None:
     """Return what etcdpilot has noted on the host about the cluster of this member."""
     for path in marker_paths(member):
         with suppress(ValueError):
-            marker = read_marker(text_of(member.machine, path))
+            marker = read_marker(text_or_nothing(member.machine, path))
             if marker.member == member.name:
                 return marker
     return None
-
-
-def exists(machine: MachineAccess, path: str) -> bool:
-    try:
-        machine.read(path)
-    except OSError:
-        return False
-    return True
-
-
-def text_of(machine: MachineAccess, path: str) -> str:
-    try:
-        return machine.read(path).decode(errors="replace")
-    except OSError:
-        return ""

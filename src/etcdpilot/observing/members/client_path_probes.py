@@ -7,7 +7,7 @@ import os
 import re
 import socket
 import ssl
-from collections.abc import Iterator, Mapping, Set
+from collections.abc import Iterator, Set
 from contextlib import suppress
 from ipaddress import ip_address, ip_network
 
@@ -17,7 +17,6 @@ from etcdpilot.etcd.http_session import HttpResponse, HttpSession, NotHttp, get
 from etcdpilot.etcd.transport.dialer import DETOURS
 from etcdpilot.etcd.transport.probe_deadlines import scaled
 from etcdpilot.etcd.v2.v2_client import v2_store_at
-from etcdpilot.libs.identifiers import as_hex
 from etcdpilot.model.addresses import THIS_MACHINE, MemberUrl, is_address, is_own_machine
 from etcdpilot.model.errors import EtcdpilotError
 from etcdpilot.model.etcd.gateway import REFUSES_COMMON_NAMES, gateway_prefix
@@ -36,9 +35,8 @@ from etcdpilot.model.reports.client_path_results import (
 )
 from etcdpilot.model.reports.evidence import ClusterEvidence, MemberEvidence
 from etcdpilot.model.state.locks import printable
-from etcdpilot.observing.probes.http_pages import context_of, within_time
+from etcdpilot.observing.probes.http_pages import context_of, options_in, within_time
 from etcdpilot.observing.probes.ports import accepts_connections, unverifying_context
-from etcdpilot.rendering.process_options import command_line_options
 
 # Counts the key `etcdpilot`. Learners and members without a leader answer this too.
 READ = json.dumps({"key": "ZXRjZHBpbG90", "serializable": True, "count_only": True})
@@ -217,18 +215,13 @@ async def has_scheme(url: MemberUrl, within: float) -> bool:
 
 async def peer_ports(member: MemberEvidence) -> PeerPorts | None:
     assert member.entry is not None
-    listed, options = member.entry.peer_urls, visible_options(member)
+    listed, options = member.entry.peer_urls, options_in(member.arguments)
     other = other_peer_url(listed, options, member.entry.client_urls)
     if other is None or options_contradict(listed, options, other):
         return None
     endpoints = (Endpoint.parse(str(url)) for url in (other, *urls_in(*listed)))
     at_other, *at_listed = await asyncio.gather(*map(accepts_connections, endpoints))
     return PeerPorts(next(each for each in (True, None, False) if each in at_listed), at_other)
-
-
-def visible_options(member: MemberEvidence) -> Mapping[str, str]:
-    words = member.arguments
-    return command_line_options(words.value) if isinstance(words, Known) else {}
 
 
 # Who is let in
@@ -253,7 +246,7 @@ async def admission_of(evidence: ClusterEvidence, connection: ClusterConnection)
 
 async def answers_without_certificate(member: MemberEvidence) -> bool:
     """With a `trusted-ca-file`, etcd asks for one even without `client-cert-auth`."""
-    if visible_options(member).get("trusted-ca-file"):
+    if options_in(member.arguments).get("trusted-ca-file"):
         return False
     asking = get(Endpoint.parse(member.url), "/version", unverifying_context(None))
     answer = await within_time(asking, "/version", scaled(CERTIFICATE_SECONDS))
@@ -270,7 +263,7 @@ async def try_names(
     answering = urls_in(*(each.url for each in evidence.members if each.answers))
     if not answering or any(each.behind for each in connection.endpoints.values()):
         return {}
-    ids = {as_hex(each.entry.id) for each in evidence.members if each.entry}
+    ids = evidence.names_by_id.keys()
     urls = tuple(dict.fromkeys(untried_urls(evidence)))
     tries = (obstacle_at(url, None, context_of(connection), scaled(1.0), ids) for url in urls)
     proxied = {url: Obstacle.PROXIED for url in answering if not DETOURS and is_proxied(url)}

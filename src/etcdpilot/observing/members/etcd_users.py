@@ -138,12 +138,19 @@ async def with_other_passwords(
     due = set(found.logins_due) & dict(found.users).keys() if found.enabled else set()
     refused = []
     for user in users:
-        if user.name in due and (password := usable_password(state, user)):
-            try:
-                await connection.client().auth.check_password(user.name, password)
-            except ClusterFailed as error:
-                refused += [user.name] if isinstance(error, Denied) else []
+        password = usable_password(state, user) if user.name in due else None
+        if password and await is_refused(user.name, password, connection.client().auth):
+            refused.append(user.name)
     return tuple(refused)
+
+
+async def is_refused(user: str, password: str, client: Auth, timeout: float | None = None) -> bool:
+    """Tell whether etcd denies this login. Any other failure proves nothing."""
+    try:
+        await client.check_password(user, password, timeout=timeout)
+    except ClusterFailed as error:
+        return isinstance(error, Denied)
+    return False
 
 
 async def is_enabled(connection: ClusterConnection) -> bool:

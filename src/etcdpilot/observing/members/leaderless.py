@@ -18,15 +18,11 @@ from etcdpilot.model.knowledge import Known
 from etcdpilot.model.state.member_state import Port
 from etcdpilot.observing.members.member_status import ANSWER_SECONDS, CROSSINGS, entries_in
 from etcdpilot.observing.probes.http_pages import (
-    context_of,
     metrics_at,
-    page,
-    read_arguments,
-    read_page,
+    options_at,
 )
 from etcdpilot.observing.probes.ports import PeerAnswer, ask_peer
 from etcdpilot.observing.probes.sockets import ports_beside
-from etcdpilot.rendering.process_options import command_line_options
 
 
 async def list_without_quorum(connection: ClusterConnection) -> MemberList | None:
@@ -101,9 +97,7 @@ async def own_peer_urls(endpoint: Endpoint, connection: ClusterConnection) -> li
     is_here = is_own_machine(endpoint.host) and not DETOURS  # with --host, it is another machine
     if is_here and (ports := ports_beside(endpoint.host, endpoint.port)):
         return [url for port in ports for url in with_both_schemes(replace(endpoint, port=port))]
-    variables = await page(endpoint, "/debug/vars", context_of(connection), patience(connection))
-    words = read_page(variables, read_arguments)
-    options = command_line_options(words.value) if isinstance(words, Known) else {}
+    options = await options_at(endpoint, connection, patience(connection))
     try:
         peer = Endpoint.parse(options.get("initial-advertise-peer-urls", "").split(",")[0])
     except SpecError:

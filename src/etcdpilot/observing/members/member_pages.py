@@ -24,14 +24,14 @@ from etcdpilot.observing.members.member_status import (
 )
 from etcdpilot.observing.probes.http_pages import (
     ahead_by,
-    context_of,
+    metrics_at,
+    options_at,
     page,
     page_in,
     read_arguments,
     read_metrics,
     read_page,
 )
-from etcdpilot.rendering.process_options import command_line_options
 
 CATCH_UP_SECONDS = 1.0
 
@@ -105,13 +105,10 @@ def read_clock(
 
 async def quota_in_metrics(connection: ClusterConnection, name: str) -> int:
     """Read a member's database quota in bytes from its metrics or its command line. 0: unknown."""
-    endpoint, context = connection.endpoints[name], context_of(connection)
-    metrics = await page(endpoint, "/metrics", context, scaled(LONGEST_SECONDS))
-    parsed = read_page(metrics, read_metrics)
-    if isinstance(parsed, Known) and parsed.value.quota:
-        return parsed.value.quota
-    variables = await page(endpoint, "/debug/vars", context, scaled(LONGEST_SECONDS))
-    words = read_page(variables, read_arguments)
-    options = command_line_options(words.value) if isinstance(words, Known) else {}
+    endpoint, within = connection.endpoints[name], scaled(LONGEST_SECONDS)
+    metrics = await metrics_at(endpoint, connection, within)
+    if isinstance(metrics, Known) and metrics.value.quota:
+        return metrics.value.quota
+    options = await options_at(endpoint, connection, within)
     given = options.get("quota-backend-bytes", "")
     return int(given) if given.isdecimal() else 0

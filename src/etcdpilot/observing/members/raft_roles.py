@@ -6,7 +6,6 @@ has applied its own join from the log, and not from a raft snapshot.
 """
 
 import asyncio
-import stat
 from collections.abc import Mapping, Sequence
 from contextlib import suppress
 
@@ -110,7 +109,7 @@ async def roles_in_snapshot(
                 content += chunk
                 if len(content) > most_bytes:
                     return {}
-        file = ListedFile("snapshot", len(content), 0, "", stat.S_IFREG, 0.0)
+        file = ListedFile.regular("snapshot", len(content))
         database = BoltPieces(file, lambda _, at, size: bytes(content[at : at + size]), BLOCK)
         hidden = raft_members(database, "learners")
         hidden &= {entry.id for entry in listed.members if not entry.is_learner}

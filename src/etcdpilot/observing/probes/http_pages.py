@@ -173,6 +173,20 @@ async def metrics_at(
     return read_page(await page(endpoint, "/metrics", context_of(connection), within), read_metrics)
 
 
+async def options_at(
+    endpoint: Endpoint, connection: ClusterConnection, within: float
+) -> Mapping[str, str]:
+    """Return the options on the command line of the member there, if it shows them."""
+    variables = await page(endpoint, "/debug/vars", context_of(connection), within)
+    return options_in(read_page(variables, read_arguments))
+
+
+def options_in(arguments: Known[tuple[str, ...]] | Unknown) -> Mapping[str, str]:
+    from etcdpilot.rendering.process_options import command_line_options
+
+    return command_line_options(arguments.value) if isinstance(arguments, Known) else {}
+
+
 def context_of(connection: ClusterConnection) -> ssl.SSLContext | None:
     if not any(endpoint.secure for endpoint in connection.endpoints.values()):
         return None

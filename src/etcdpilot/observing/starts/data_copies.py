@@ -2,7 +2,6 @@
 
 import asyncio
 import shutil
-import stat
 from collections.abc import AsyncIterator, Awaitable, Callable, Collection
 from contextlib import asynccontextmanager
 from pathlib import Path
@@ -83,7 +82,7 @@ def v2_keys_of_copy(data: Path, wal: WalEntries | None = None) -> int:
 
 def files_in(data: Path, pattern: str) -> list[ListedFile]:
     paths = sorted(filter(Path.exists, (data / "member").glob(pattern)))  # etcd purges old files
-    return [ListedFile(str(each), each.stat().st_size, 0, "", stat.S_IFREG, 0.0) for each in paths]
+    return [ListedFile.regular(str(each), each.stat().st_size) for each in paths]
 
 
 def read_piece(path: str, offset: int, length: int) -> bytes:

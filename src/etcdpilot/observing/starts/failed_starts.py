@@ -81,11 +81,7 @@ async def has_same_stamps(run: RunScript, examination: StartEvidence) -> bool:
 
 
 def faults_in(examination: StartEvidence) -> set[StartFault]:
-    return (
-        {x.fault for x in examination.data.value.damage}
-        if isinstance(examination.data, Known)
-        else set()
-    )
+    return {each.fault for each in examination.data_report.damage}
 
 
 async def answers_of(run: RunScript, script: str, location: MemberLocation) -> Answers | Unknown:
@@ -118,7 +114,7 @@ async def examine_once(
     said, logged = await asyncio.gather(
         answers_of(run, EXAMINE, location), log_answers(run, location)
     )
-    log = logged if isinstance(logged, Unknown) else parse_log(logged, location)
+    log = parse_log(logged, location)
     failed = frozenset({Probe.LOG} if isinstance(logged, Unknown) else ())
 
     def without_host(failure: Unknown) -> StartEvidence:
@@ -185,8 +181,7 @@ async def damage_of(run: RunScript, location: MemberLocation) -> tuple[str, ...]
 
 async def damage_in_log(run: RunScript, location: MemberLocation) -> str:
     """Return the damage that a member's log gives as the cause of a start that has just failed."""
-    logged = await log_answers(run, location)
-    log = logged if isinstance(logged, Unknown) else parse_log(logged, location)
+    log = parse_log(await log_answers(run, location), location)
     crash = (log.value.crash or log.value.repeated) if isinstance(log, Known) else None
     return crash.sentence if crash and crash.fault in DAMAGES else ""
 
@@ -235,7 +230,7 @@ def evidence_in(
         if may_run
         else False,
         files=with_stamps(map(failed_start_scripts.listed_file, said["file"]), said),
-        uid=int((said["uid"] or ["0"])[0] or 0),
+        uid=int(said.first("uid") or 0),
         free_bytes=blocks * block if block else None,
         free_inodes=inodes if all_inodes else None,
         listeners=listeners,
@@ -270,7 +265,9 @@ def parse_declared_disk(text: str) -> DeclaredDisk:
     return DeclaredDisk(values.get("What", ""), values.get("Type", ""), shown, "Where" in values)
 
 
-def parse_log(said: Answers, location: MemberLocation) -> Known[LogReport] | Unknown:
+def parse_log(said: Answers | Unknown, location: MemberLocation) -> Known[LogReport] | Unknown:
+    if isinstance(said, Unknown):
+        return said
     try:
         return log_in(said, location)
     except ValueError as error:

@@ -88,18 +88,17 @@ class WeighedLine(NamedTuple):
 def excerpt_of(log: Iterable[TimedText]) -> LogExcerpt:
     """Return the first and the latest failure since the member last served, and the log's end."""
     lines = weighed_lines(log)
-    serves = [number for number, line in enumerate(lines) if SERVES.search(line.raw)]
-    since_serving = lines[serves[-1] + 1 :] if serves else lines
-    start_that_worked = runs_in(lines[: serves[-1] + 1])[-1] if serves else []
+    served, since_serving = split_at_serving(lines)
+    start_that_worked = runs_in(served)[-1]
     usual = {line.gist for line in start_that_worked}
     runs = runs_in(since_serving)
     failures = [chosen for run in runs if (chosen := telling_lines(run, usual))]
-    if failures[1:] and serves and any(STOPS.search(line.raw) for line in failures[0]):
+    if failures[1:] and served and any(STOPS.search(line.raw) for line in failures[0]):
         del failures[0]  # it was stopped, and has failed only after that
     failures = failures or recent_crashes(lines)
     written = [line for line in lines if line.raw != NEXT_RUN and not is_frame(line.raw)]
     latest = heaviest(failures[-1], MOST_LATEST) if failures else []
-    if not (latest or serves):
+    if not (latest or served):
         latest = last_words(written)
     said = {line.gist for line in failures[-1]} if failures else set()
     first = heaviest(failures[0], MOST_FIRST) if failures else []
@@ -108,8 +107,14 @@ def excerpt_of(log: Iterable[TimedText]) -> LogExcerpt:
         tuple(line.quoted for line in latest),
         tail_of(lines),
         failing_since=failures[0][-1].at if failures else None,
-        served_at=lines[serves[-1]].at if serves else None,
+        served_at=served[-1].at if served else None,
     )
+
+
+def split_at_serving(lines: list[WeighedLine]) -> tuple[list[WeighedLine], list[WeighedLine]]:
+    """Split a log after the last line with which the member began to serve."""
+    end = max((at for at, line in enumerate(lines, 1) if SERVES.search(line.raw)), default=0)
+    return lines[:end], lines[end:]
 
 
 def tail_of(lines: Sequence[WeighedLine]) -> tuple[QuotedLine, ...]:
@@ -149,8 +154,7 @@ def folded(run: Sequence[WeighedLine]) -> list[tuple[WeighedLine, int]]:
 def warnings_of(log: Iterable[TimedText], now: datetime) -> LogExcerpt | None:
     """Return the warnings that a member which serves keeps logging `now`, if there are any."""
     lines = weighed_lines(log)
-    serves = [number for number, line in enumerate(lines) if SERVES.search(line.raw)]
-    since_serving = lines[serves[-1] + 1 :] if serves else lines
+    _, since_serving = split_at_serving(lines)
     groups = by_gist(line for line in since_serving if line.weight >= Weight.WARNING).values()
     present = [x[-1] for x in groups if goes_on(x, now) and not is_harmless(x[-1])]
     if not present:

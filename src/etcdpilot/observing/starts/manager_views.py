@@ -89,7 +89,9 @@ def block_of(said: Answers, seen: StartEvidence) -> MemberBlock:
     log = clock.converted(excerpt_of(in_files if has_file else journal), written)
     if seen.runs is False and log.served_at and all(each.is_warning for each in log.latest):
         log = replace(log, first=(), latest=(), failing_since=None)  # no warning has ended it
-    manager = manager_in(said, seen, clock) or engine_report(container, seen)
+    manager = manager_in(said, seen, clock)
+    if container and manager is None:
+        manager = engine_report(container, "".join(seen.location.log.container[:1]))
     if has_file and manager is None and (error := last_error(journal)):
         error = replace(error, at=error.at and error.at - clock.ahead)
         manager = ManagerReport("systemd", runs=True, error=error)
@@ -171,12 +173,11 @@ def container_process(container: Inspected, clock: HostClock) -> ProcessReport:
     )
 
 
-def engine_report(container: Inspected, seen: StartEvidence) -> ManagerReport | None:
+def engine_report(container: Inspected, engine: str) -> ManagerReport | None:
     """Report an engine that could not start the container."""
-    error = container["State"].get("Error") if container else None
+    error = container["State"].get("Error")
     if not error:
         return None
-    engine = seen.location.log.container[0]
     return ManagerReport(engine, runs=True, error=QuotedLine(redacted(str(error))))
 
 

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import json
 import posixpath
-import stat
 from collections.abc import Collection, Iterable, Iterator, Sequence
 from copy import replace
 
@@ -87,7 +86,7 @@ async def identified(
     """Read a few pages of the file, unless its revision and its cluster ID are known."""
     if snapshot.revision is not None:
         return snapshot
-    head = await head_at(run, as_file(snapshot))
+    head = await head_at(run, ListedFile.regular(snapshot.path, snapshot.size))
     if head is None:
         return snapshot
     cluster_id = snapshot.cluster_id or cluster_id_of(head, cluster_ids)
@@ -114,7 +113,3 @@ async def hashed(run: RunScript, snapshots: Sequence[MemberSnapshot]) -> list[Me
             checksum = Checksum.MATCHES if is_intact else Checksum.DIFFERS
             checked.append(replace(each, checksum=checksum))
     return checked
-
-
-def as_file(snapshot: MemberSnapshot) -> ListedFile:
-    return ListedFile(snapshot.path, snapshot.size, 0, "", stat.S_IFREG, 0.0)

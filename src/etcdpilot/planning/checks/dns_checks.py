@@ -9,7 +9,7 @@ from collections.abc import Iterator
 from etcdpilot.model.addresses import MemberUrl, is_address
 from etcdpilot.model.advice import Command, Remedy, mention
 from etcdpilot.model.errors import Refused
-from etcdpilot.model.findings import Finding, Severity
+from etcdpilot.model.findings import Finding, Severity, by_severity
 from etcdpilot.model.reports.dns_answers import NamesObservation, SrvTarget
 from etcdpilot.model.sentences import listed
 from etcdpilot.model.spec.cluster import ClusterSpec, MemberSpec
@@ -94,7 +94,7 @@ def name_findings(wanted: ClusterSpec, observed: NamesObservation) -> tuple[Find
         *pinned_effects(wanted, observed),
         *unasked(observed),
     )
-    return tuple(sorted(findings, key=lambda each: each.severity.rank))
+    return tuple(by_severity(findings))
 
 
 def missing(wanted: ClusterSpec, observed: NamesObservation) -> Iterator[Finding]:

@@ -29,7 +29,7 @@ from etcdpilot.workflows.doctor.own_hosts import observed_once
 from etcdpilot.workflows.pki import certificate_commands
 
 if TYPE_CHECKING:
-    from etcdpilot.observing.certificates.member_hosts import Hosts
+    from etcdpilot.observing.members.signs import Hosts
     from etcdpilot.workflows.doctor.look import Look
 
 

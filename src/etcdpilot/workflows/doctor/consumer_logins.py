@@ -12,15 +12,14 @@ from dataclasses import dataclass, field
 from typing import TYPE_CHECKING
 
 from etcdpilot.diagnosing.cluster_state import quorum_of
-from etcdpilot.etcd.errors import Denied
 from etcdpilot.etcd.transport.probe_deadlines import scaled
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.code_names import REFUSED_PASSWORD
-from etcdpilot.model.errors import ClusterFailed
 from etcdpilot.model.findings import Finding, HealthQuestion, Severity
 from etcdpilot.model.knowledge import Known
 from etcdpilot.model.reports.evidence import ClusterEvidence
 from etcdpilot.model.state.client_addresses import place
+from etcdpilot.observing.members.etcd_users import is_refused
 from etcdpilot.state.user_passwords import usable_password
 from etcdpilot.workflows.doctor.look import Look
 
@@ -75,21 +74,15 @@ async def read_login(consumer: ConsumerSpec, wanted: ClusterSpec) -> ConsumerLog
 
 async def refused_logins(logins: Sequence[ConsumerLogin], context: ClusterContext) -> list[Finding]:
     """Report each login that etcd refuses. That needs a quorum."""
-    refusals = await asyncio.gather(*(is_refused(login, context) for login in logins))
+    auth, seconds = context.connection.client().auth, scaled(LOGIN_SECONDS)
+    refusals = await asyncio.gather(
+        *(is_refused(x.user.name, x.password, auth, seconds) for x in logins)
+    )
     return [
         refusal_of(login, context)
         for login, refused in zip(logins, refusals, strict=True)
         if refused
     ]
-
-
-async def is_refused(login: ConsumerLogin, context: ClusterContext) -> bool:
-    auth = context.connection.client().auth
-    try:
-        await auth.check_password(login.user.name, login.password, timeout=scaled(LOGIN_SECONDS))
-    except ClusterFailed as error:
-        return isinstance(error, Denied)
-    return False
 
 
 def refusal_of(login: ConsumerLogin, context: ClusterContext) -> Finding:

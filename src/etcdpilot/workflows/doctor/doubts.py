@@ -11,7 +11,6 @@ __lazy_modules__ = [
     "etcdpilot.drivers.registry",
     "etcdpilot.hosts.processes",
     "etcdpilot.kube.interface",
-    "etcdpilot.kube.interface",
     "etcdpilot.model.spec.pods",
     "etcdpilot.rendering.pods",
     "etcdpilot.workflows.change.failed_starts",

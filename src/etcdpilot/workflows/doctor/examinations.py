@@ -14,7 +14,7 @@ from copy import replace
 from typing import TYPE_CHECKING
 
 from etcdpilot.diagnosing.cluster_state import examination_of, is_restarting
-from etcdpilot.diagnosing.faults.start_faults import entries_of, has_run_less, member_for
+from etcdpilot.diagnosing.faults.start_faults import has_run_less, member_for
 from etcdpilot.diagnosing.members.host_rules import short_of_space
 from etcdpilot.diagnosing.members.peer_rules import may_be_reconnecting
 from etcdpilot.diagnosing.thresholds import JUST_STARTED, MANY_RESTARTS
@@ -61,7 +61,7 @@ async def failed_starts(evidence: ClusterEvidence, look: Look) -> ClusterEvidenc
     starts = tuple(filter(None, of_members))
     evidence = replace(evidence, servers=tuple(filter(None, of_servers)))
     if is_new:  # only why its first start fails; nothing is known to be lost
-        crashed = tuple(x for x in starts if isinstance(x.log, Known) and x.log.value.crash)
+        crashed = tuple(x for x in starts if x.log_report.crash)
         blocks = (each.block for each in starts if each not in crashed)
         evidence, starts = replace(evidence, first_starts=tuple(filter(None, blocks))), crashed
     evidence = with_starts(evidence, starts)
@@ -108,7 +108,7 @@ def gives_cause(member: ReachedMember, evidence: ClusterEvidence) -> bool:
     if member.installed is None:
         restarts = member.host.service.restarts if member.host else 0
         return not member.works or (has_just_started and restarts >= MANY_RESTARTS)
-    is_alone = len(entries_of(evidence)) == 1 and len(member.installed.urls("initial-cluster")) > 1
+    is_alone = len(evidence.member_list) == 1 and len(member.installed.urls("initial-cluster")) > 1
     has_namesake = sum(each.name == member.place.name for each in evidence.installed) > 1
     return not member.works or has_just_started or is_alone or has_namesake
 
@@ -202,7 +202,7 @@ def has_met_restart(evidence: ClusterEvidence) -> bool:
 
     A restart during one of our own changes does not count.
     """
-    if evidence.desired and evidence.desired.is_changing:
+    if evidence.is_changing:
         return False
     is_any_restarting = any(is_restarting(each, evidence) for each in evidence.members)
     return is_any_restarting or may_be_reconnecting(evidence)

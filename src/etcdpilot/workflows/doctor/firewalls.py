@@ -89,7 +89,7 @@ async def try_listed_ports(
 
     The URLs come from the member list, because those in their files may not be in force yet.
     """
-    entries = [member.entry for member in evidence.members if member.entry]
+    entries = evidence.member_entries
     urls = {}
     for member in evidence.members:
         runs = member.answers or member.denied or standing(member, evidence) is Standing.HIDDEN

@@ -17,7 +17,6 @@ from etcdpilot.diagnosing.cluster_state import metrics_of, standing
 from etcdpilot.diagnosing.thresholds import LAST_HOUR
 from etcdpilot.etcd.endpoints import Endpoint
 from etcdpilot.model.addresses import THIS_MACHINE
-from etcdpilot.model.knowledge import Known
 from etcdpilot.model.reports.evidence import (
     ClusterEvidence,
     MemberEvidence,
@@ -32,8 +31,8 @@ from etcdpilot.observing.installed.local_consumers import (
 )
 from etcdpilot.observing.installed.moved_nodes import moved_nodes
 from etcdpilot.observing.probes.from_hosts import look_from
+from etcdpilot.observing.probes.http_pages import options_in
 from etcdpilot.observing.starts.engine_memory_kills import memory_kills
-from etcdpilot.rendering.process_options import command_line_options
 
 if TYPE_CHECKING:
     from etcdpilot.workflows.doctor.look import Look
@@ -135,7 +134,6 @@ def free_space_here(members: list[MemberEvidence]) -> Iterator[tuple[str, int]]:
     from shutil import disk_usage
 
     for member in members:
-        if isinstance(member.arguments, Known):
-            data = Path(command_line_options(member.arguments.value).get("data-dir", "/nowhere"))
-            if data.is_dir():
-                yield member.name, disk_usage(data).free
+        data = Path(options_in(member.arguments).get("data-dir", "/nowhere"))
+        if data.is_dir():
+            yield member.name, disk_usage(data).free

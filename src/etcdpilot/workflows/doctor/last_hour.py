@@ -22,7 +22,7 @@ from etcdpilot.model.advice import Command
 from etcdpilot.model.errors import EtcdpilotError
 from etcdpilot.model.etcd.answers import AlarmType
 from etcdpilot.model.knowledge import known_values
-from etcdpilot.model.reports.evidence import ClusterEvidence, Elections, active_alarms
+from etcdpilot.model.reports.evidence import ClusterEvidence, Elections
 from etcdpilot.model.reports.logs import LogEvent, RecentLog
 from etcdpilot.model.reports.member_blocks import MemberBlock
 from etcdpilot.observing.starts.recent_logs import events_in, last_hour, present_warnings
@@ -50,8 +50,7 @@ async def recent_logs(evidence: ClusterEvidence, look: Look) -> ClusterEvidence:
     A repair reads none if NOSPACE is the only fault: each refused write has its line, and none
     changes the cure.
     """
-    alarms = {alarm.type for alarm in active_alarms(evidence)}
-    is_only_full = alarms == {AlarmType.NOSPACE} and quorum_of(evidence).is_complete
+    is_only_full = evidence.alarm_types == (AlarmType.NOSPACE,) and quorum_of(evidence).is_complete
     if look.is_for_repair and is_only_full:
         return evidence
     members = reached_members(look.context, evidence)

@@ -21,7 +21,7 @@ if TYPE_CHECKING:
     from etcdpilot.model.reports.evidence import ClusterEvidence
     from etcdpilot.model.spec.files import FileSpec
     from etcdpilot.model.state.recorded_state import RecordedState
-    from etcdpilot.observing.certificates.member_hosts import Hosts
+    from etcdpilot.observing.members.signs import Hosts
     from etcdpilot.workflows.context.cluster_context import ClusterContext
 
 SLOW_PROBES_EVERY = timedelta(minutes=5)

@@ -46,7 +46,7 @@ from etcdpilot.workflows.doctor.look import Look, ObservedHosts
 
 if TYPE_CHECKING:
     from etcdpilot.model.spec.cluster import ClusterSpec, MemberSpec
-    from etcdpilot.observing.certificates.member_hosts import Hosts
+    from etcdpilot.observing.members.signs import Hosts
     from etcdpilot.workflows.context.cluster_context import ClusterContext
 
 LOGIN_SECONDS = 5.0  # a report does not wait as long for a host as a change does

@@ -196,7 +196,7 @@ def note_detached(evidence: ClusterEvidence, state: StateFolder) -> None:
     Members whose hosts did not answer keep their record. Nothing is written in a dry run, or while
     a change runs.
     """
-    if IS_DRY_RUN.get() or (evidence.desired and evidence.desired.is_changing):
+    if IS_DRY_RUN.get() or evidence.is_changing:
         return
     names = {
         start.location.name for start in evidence.starts if start.is_detached or start.unmounted

@@ -7,7 +7,6 @@ __lazy_modules__ = [
     "etcdpilot.observing.members.cluster_observation",
     "etcdpilot.observing.members.external_endpoints",
     "etcdpilot.observing.probes.http_pages",
-    "etcdpilot.rendering.process_options",
 ]
 
 import asyncio
@@ -30,8 +29,10 @@ from etcdpilot.observing.members.external_endpoints import find_cluster
 from etcdpilot.observing.members.leader_calls import try_leader_calls
 from etcdpilot.observing.members.member_status import ANSWER_SECONDS
 from etcdpilot.observing.members.signs import with_processes
-from etcdpilot.observing.probes.http_pages import context_of, page, read_arguments, read_page
-from etcdpilot.rendering.process_options import command_line_options
+from etcdpilot.observing.probes.http_pages import (
+    options_at,
+    options_in,
+)
 from etcdpilot.workflows.change.answers import brief_answers
 from etcdpilot.workflows.change.returned_members import HOST_SECONDS
 
@@ -98,15 +99,15 @@ async def manager(evidence: ClusterEvidence, look: Look) -> ClusterEvidence:
 
     A glance reads that of one member, and only if it may have to advise on another.
     """
-    command_lines = [member.arguments for member in evidence.members]
+    command_lines = [
+        options_in(x.arguments) for x in evidence.members if isinstance(x.arguments, Known)
+    ]
     if look.depth.is_brief and not quorum_of(evidence).is_complete:
-        endpoints, tls = look.connection.endpoints, context_of(look.connection)
+        endpoints, within = look.connection.endpoints, scaled(ANSWER_SECONDS)
         for name in [x.name for x in evidence.members if x.answers and x.name in endpoints][:1]:
-            variables = await page(endpoints[name], "/debug/vars", tls, scaled(ANSWER_SECONDS))
-            command_lines = [read_page(variables, read_arguments)]
-    for words in command_lines:
-        shown = isinstance(words, Known) and manager_shown_by(command_line_options(words.value))
-        if shown:
+            command_lines = [await options_at(endpoints[name], look.connection, within)]
+    for options in filter(None, command_lines):
+        if shown := manager_shown_by(options):
             return replace(evidence, shown_manager=shown)
     return evidence
 

@@ -362,7 +362,7 @@ def renewal_warning(wanted: ClusterSpec, root: Path) -> Remedy:
     if not closed:
         return Remedy()
     return Remedy(
-        f"! The timer cannot renew certificates in {listed(tuple(closed))} until you run:",
+        f"! The timer cannot renew certificates in {listed(closed)} until you run:",
         watched_timer(wanted, root).installation,
     )
 
@@ -390,8 +390,12 @@ def differences(timer: WatchedTimer, job: InstalledJob) -> Iterator[str]:
         yield "`upkeep.notify.command` was not tested, and runs in a sandbox in which local mail fails."
     yield from recorder_differences(timer)
     if exporter := own_job(JobKind.EXPORT, timer.state):
-        for path in filter(is_missing, (exporter.program, exporter.file, exporter.state)):
-            yield f"{exporter.title} names {path}, which does not exist."
+        yield from missing_paths(exporter)
+
+
+def missing_paths(job: InstalledJob) -> Iterator[str]:
+    for path in filter(is_missing, (job.program, job.file, job.state)):
+        yield f"{job.title} names {path}, which does not exist."
 
 
 def recorder_differences(timer: WatchedTimer) -> Iterator[str]:
@@ -406,8 +410,7 @@ def recorder_differences(timer: WatchedTimer) -> Iterator[str]:
     elif not is_wanted:
         yield f"The cluster file has no `backup.stream`, but {recorder.title} is installed."
     else:
-        for path in filter(is_missing, (recorder.program, recorder.file, recorder.state)):
-            yield f"{recorder.title} names {path}, which does not exist."
+        yield from missing_paths(recorder)
         for folder in closed_folders(recorder, wanted, timer.state.root):
             yield f"{recorder.title} cannot write to {folder}."
 

@@ -36,7 +36,7 @@ if TYPE_CHECKING:
     from etcdpilot.model.reports.certificate_rows import CertificateReport
     from etcdpilot.model.spec.cluster import ClusterSpec
     from etcdpilot.model.state.recorded_state import IssuedClient
-    from etcdpilot.observing.certificates.member_hosts import Hosts
+    from etcdpilot.observing.members.signs import Hosts
     from etcdpilot.pki.client_options import ClientOptions
     from etcdpilot.workflows.change.interface import Change, ChangeOutcome, NextStage
 

@@ -185,7 +185,7 @@ def is_new(row: CertificateRow, began: datetime) -> bool:
 
 def places(findings: list[Finding]) -> str:
     names = ("clients" if each.where == ISSUED else each.subject for each in findings)
-    return "those of " + listed(tuple(dict.fromkeys(names)))
+    return "those of " + listed(dict.fromkeys(names))
 
 
 def unreached_consumers(wanted: ClusterSpec, report: CertificateReport) -> list[Trouble]:
