@@ -6,7 +6,7 @@ import re
 import pytest
 
 from etcdpilot.observing.members import cluster_observation
-from etcdpilot.workflows.repair.own.own_members import OwnMembers
+from etcdpilot.workflows.repair.managed_members import ManagedMembers
 from lab.generators.simulate.actions import edit, fault, lose_state
 from lab.generators.simulate.disasters import downgrade
 from lab.generators.simulate.health import why_unhealthy
@@ -93,7 +93,7 @@ def test_a_dry_run_without_steps_names_its_cluster_and_the_quorum(begin):
 
 def test_a_healthy_cluster_tries_no_plan(begin, monkeypatch):
     user = begin()
-    monkeypatch.delattr(OwnMembers, "trial")
+    monkeypatch.delattr(ManagedMembers, "trial")
     assert document_of(user, "doctor")["next_step"] is None
     assert "next_step" not in user.type("recover quorum").error
 

@@ -55,7 +55,7 @@ EXEMPT = {
         "model/next_step.py": "Remove the member",
         "model/steps/correction_steps.py": "correct and restart",
         "planning/checks/copies.py": "Stop the old members",
-        "workflows/repair/own/own_moves.py": "Stop the old members",
+        "workflows/repair/managed_moves.py": "Stop the old members",
         "workflows/repair/foreign/services.py": "Stop the old members",
     },
     "It forbids or explains": {

@@ -17,9 +17,9 @@ from etcdpilot.model.repair_picture import (
     ServiceState,
 )
 from etcdpilot.planning.repair.faults import INTERRUPTED
-from etcdpilot.workflows.repair.own.own_moves import OwnMoves
 from tests.unit.clusters import cluster, member
 from tests.unit.planning.checks.inputs import inputs, status
+from tests.unit.workflows.repair.runs import managed
 
 LEARNER = MemberPicture("etcd-3", HostState.UP, ServiceState.WORKS, Data.SOUND, Seat.LEARNER, False)
 
@@ -27,7 +27,7 @@ LEARNER = MemberPicture("etcd-3", HostState.UP, ServiceState.WORKS, Data.SOUND, 
 def way_to_remove(**known):
     seen = inputs(states="vvvl", answers=[status(0)], **known)
     move, picture = Move(Cure.REMOVE, (LEARNER.name,)), Picture((LEARNER,), has_quorum=True)
-    (way,) = OwnMoves(Mock(), seen, (), (), {}).rejoins(INTERRUPTED, move, picture)
+    (way,) = managed(Mock(inputs=seen, members=()), picture).rejoins(INTERRUPTED, move, picture)
     return way
 
 

@@ -20,7 +20,7 @@ from etcdpilot.workflows.context.backup_stores import store_of
 from etcdpilot.workflows.context.cluster import Cluster
 from etcdpilot.workflows.context.kept_copies import opened_copy
 from etcdpilot.workflows.context.recorded_changes import chains_in
-from etcdpilot.workflows.repair.own.backups import LATEST
+from etcdpilot.workflows.repair.backup_offers import LATEST
 
 
 class RequestedSnapshot(Struct, frozen=True):

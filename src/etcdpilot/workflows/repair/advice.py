@@ -59,11 +59,12 @@ async def with_next_step(
 async def with_foreign_step(cluster: Cluster, diagnosis: Diagnosis) -> Diagnosis:
     """Ask the platform of members that somebody else has installed for the next step."""
     from etcdpilot.workflows.repair.interface import Attempts
+    from etcdpilot.workflows.repair.next_step import next_step_of
     from etcdpilot.workflows.repair.platform_choice import foreign_platform
 
     try:
         platform = await foreign_platform(cluster, diagnosis, Attempts(), None)
-        step = await platform.next_step(None)
+        step = await next_step_of(platform, None)
     except HostFailed as error:  # the findings hold without this look
         again = Remedy("No repair could be chosen. Run this again:", Command("doctor"))
         step = ManualTask(diagnosis.findings[0], again)
@@ -103,8 +104,8 @@ async def advised_step(
     from etcdpilot.applying.ca_signer import require_signers
     from etcdpilot.observing.members.silent_members import without_waiting_again
     from etcdpilot.planning.commands.apply import voters_given_up
-    from etcdpilot.workflows.repair.next_step import task_for
-    from etcdpilot.workflows.repair.own.own_picture import own_platform
+    from etcdpilot.workflows.repair.last_settings import managed_platform
+    from etcdpilot.workflows.repair.next_step import next_step_of, task_for
 
     if not diagnosis.is_bad:
         return None
@@ -112,8 +113,8 @@ async def advised_step(
     if cluster.wanted.file is None and has_mistake(cluster):  # no repair can be planned
         return ManualTask(cause, Remedy("Correct the cluster file. Then run:", REPAIR))
     if diagnosis.inputs is not None:
-        async with own_platform(cluster, context, diagnosis) as platform:
-            if step := await platform.next_step(None):
+        async with managed_platform(cluster, context, diagnosis) as platform:
+            if step := await next_step_of(platform, None):
                 with without_waiting_again(diagnosis.evidence.members):
                     return in_words_of_cause(await platform.as_advice(step))
     desired, ailment = diagnosis.evidence.desired, cause.facts.ailment

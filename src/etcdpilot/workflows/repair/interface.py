@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import secrets
+from abc import ABC, abstractmethod
 from collections.abc import Collection, Iterable
 from contextlib import AbstractAsyncContextManager, AbstractContextManager, ExitStack
 from copy import replace
@@ -11,12 +12,13 @@ from itertools import chain
 from typing import TYPE_CHECKING, Protocol
 
 from etcdpilot.backups.plain_snapshot import BackupInput
-from etcdpilot.model.advice import Advice, Command, Word
+from etcdpilot.model.advice import Advice, Command, Remedy, Word
 from etcdpilot.model.findings import Finding
 from etcdpilot.model.losses import LossReport
 from etcdpilot.model.next_step import (
     ACCEPT_LOSS,
     NEW_HOST,
+    ManualTask,
     Means,
     NextStep,
     Option,
@@ -28,6 +30,9 @@ from etcdpilot.model.plans.plans import Plan
 from etcdpilot.model.repair_picture import Cure, Move, Picture
 from etcdpilot.model.reports.copies import DataCopy
 from etcdpilot.model.reports.diagnosis import Diagnosis
+from etcdpilot.model.state.restore_record import Restore
+from etcdpilot.planning.repair.classifier import Wishes, classify
+from etcdpilot.planning.repair.member_verdicts import PlatformFacts
 from etcdpilot.workflows.change.interface import Change, Dialog
 from etcdpilot.workflows.context.cluster import Cluster
 from etcdpilot.workflows.repair.dialog import RepairDialog
@@ -46,11 +51,72 @@ AS_TYPED = {
 }
 
 
-class PlatformMoves:
-    """Yields the repairs, questions or tasks that could make a move, the gentlest first.
+@dataclass(eq=False)
+class RepairPlatform(ABC):
+    """Holds one observation of a cluster, and knows how to make a move on its kind of members.
 
-    `moves.steps_for` has the table that selects a method. By default, a platform has no way.
+    There is one for a cluster file, services, containers, charts and k3s. The rule table says which
+    move is made, and the platform only how. `next_step.next_step_of` asks it in the same order for
+    all of them.
     """
+
+    cluster: Cluster  # that the repair aims at
+    diagnosis: Diagnosis
+    attempts: Attempts
+
+    def __post_init__(self) -> None:
+        self.before_diagnosis = self.attempts.so_far()  # a later one must not change the picture
+        self.wishes, self.facts = Wishes(), PlatformFacts()
+        self.restore: Restore | None = None  # an interrupted one, if there is a record of it
+
+    @property
+    def machine(self) -> str:
+        """Return what a member runs on: "host" or "node"."""
+        return self.cluster.wanted.abilities.machine
+
+    @property
+    def picture(self) -> Picture:
+        """Return the state of the cluster, as the classifier sums it up for the rule table."""
+        return classify(self.diagnosis, self.before_diagnosis, self.wishes, self.facts)
+
+    @property
+    @abstractmethod
+    def has_faults(self) -> bool:
+        """Tell whether anything calls for a repair."""
+
+    def step_before_table(self) -> NextStep | None:
+        """Return what must be done before the picture can be trusted, if anything."""
+        return None
+
+    @abstractmethod
+    async def checked(self, step: NextStep | None, run: RepairRun | None) -> NextStep | None:
+        """Fit the step of the rule table to what its picture lacks, such as probes of hosts."""
+
+    def last_word(self, step: NextStep | None, run: RepairRun | None) -> NextStep | None:
+        """Add what only this platform has to any next step, or put something else in its place."""
+        return step
+
+    def task(self, fault: Finding) -> ManualTask:
+        """Return the task for a fault that `repair` cannot cure."""
+        return ManualTask(fault, Remedy(fault.remedy))
+
+    def places_new_hosts(self, move: Move) -> bool:
+        """Tell whether the members that this move gives up can then get the hosts of --new-host."""
+        return self.cluster.owns_configuration
+
+    @abstractmethod
+    async def would_help(self, repair: Repair) -> bool:
+        """Tell whether the repair has anything to do, by planning it without any change.
+
+        Raises the refusal of that plan.
+        """
+
+    @abstractmethod
+    async def carry_out(self, repair: Repair, run: RepairRun) -> None:
+        """Plan the repair under the lock, and take its steps. A dry run only shows the plan."""
+
+    # Each of these yields the repairs, questions or tasks that could make a move, the gentlest
+    # first. `moves.steps_for` has the table that selects one. By default, a platform has no way.
 
     def corrections(self, names: tuple[str, ...]) -> Iterable[NextStep]:
         """Correct the files or the peer URLs of these members."""
@@ -101,48 +167,6 @@ class PlatformMoves:
     def tasks(self, cause: Finding, idle: tuple[str, ...], picture: Picture) -> Iterable[NextStep]:
         """Say what a person must do, because no repair is left."""
         return ()
-
-
-class RepairPlatform(Protocol):
-    """Holds one observation of a cluster, and knows how to make a move on its kind of members.
-
-    There is one for a cluster file, services, containers, charts and k3s. The rule table says which
-    move is made, and the platform only how.
-    """
-
-    diagnosis: Diagnosis
-    machine: str  # "host" or "node"
-
-    @property
-    def cluster(self) -> Cluster:
-        """Return the cluster that the repair aims at."""
-
-    @property
-    def picture(self) -> Picture:
-        """Return the state of the cluster, as the classifier sums it up for the rule table."""
-
-    @property
-    def moves(self) -> PlatformMoves:
-        """Return its ways to make the moves of the rule table."""
-
-    async def next_step(self, run: RepairRun | None) -> NextStep | None:
-        """Return the next repair, question or task, or None if the cluster needs nothing.
-
-        That is the step of the rule table, unless a person must act first. Without a `run`, it is
-        for advice.
-        """
-
-    def places_new_hosts(self, move: Move) -> bool:
-        """Tell whether the members that this move gives up can then get the hosts of --new-host."""
-
-    async def would_help(self, repair: Repair) -> bool:
-        """Tell whether the repair has anything to do, by planning it without any change.
-
-        Raises the refusal of that plan.
-        """
-
-    async def carry_out(self, repair: Repair, run: RepairRun) -> None:
-        """Plan the repair under the lock, and take its steps. A dry run only shows the plan."""
 
 
 class RepairUser(Protocol):

@@ -7,11 +7,9 @@ __lazy_modules__ = [
     "etcdpilot.libs.snapshot.bbolt",
     "etcdpilot.libs.snapshot.mvcc",
     "etcdpilot.workflows.backup.losses",
-    "etcdpilot.workflows.context.copy_sites",
     "etcdpilot.workflows.context.external",
     "etcdpilot.workflows.context.loss_survey",
-    "etcdpilot.workflows.repair.foreign.foreign_members",
-    "etcdpilot.workflows.repair.own.own_members",
+    "etcdpilot.workflows.context.pod_sites",
 ]
 
 import asyncio
@@ -44,7 +42,6 @@ from etcdpilot.model.reports.diagnosis import Diagnosis
 from etcdpilot.model.reports.evidence import ClusterEvidence
 from etcdpilot.model.reports.histories import sides_of, worth_offering
 from etcdpilot.model.state.restore_record import RestoreSource
-from etcdpilot.state.restores import unfinished
 from etcdpilot.workflows.backup.losses import (
     add_backups,
     add_diagnosed,
@@ -57,10 +54,8 @@ from etcdpilot.workflows.context.external import open_endpoints
 from etcdpilot.workflows.context.loss_survey import LossSurvey
 from etcdpilot.workflows.context.pod_sites import foreign_sites
 from etcdpilot.workflows.doctor import past_data_probes
-from etcdpilot.workflows.repair.foreign.foreign_members import ForeignMembers
 from etcdpilot.workflows.repair.interface import RepairPlatform, RepairRun
 from etcdpilot.workflows.repair.next_step import is_about_loss, repairs_in
-from etcdpilot.workflows.repair.own.own_members import OwnMembers
 from etcdpilot.workflows.repair.unused_options import use_restore
 
 
@@ -71,7 +66,7 @@ async def with_loss_report(
 
     If the copies cannot be listed, say so and return it as it is.
     """
-    if question.loss is not None or not is_about_loss(question) or not leads_to_data(platform):
+    if question.loss is not None or not is_about_loss(question):
         return question
     try:
         async with open_survey(platform, run) as survey:
@@ -121,7 +116,7 @@ async def offer_kept_copies(
     picture, failed = platform.picture, failed_members(platform.diagnosis.evidence)
     if picture.has_quorum or picture.histories or picture.is_rebuilding:
         return
-    if any(member.examination.unmounted for member in failed) or not leads_to_data(platform):
+    if any(member.examination.unmounted for member in failed):
         return
     if picture.can_have_quorum and not any(member.is_empty for member in failed):
         return
@@ -133,15 +128,10 @@ async def offer_kept_copies(
         run.show_loss(error.loss)
 
 
-def leads_to_data(platform: RepairPlatform) -> bool:
-    """Tell whether the members' data can be looked for on this platform."""
-    return isinstance(platform, OwnMembers | ForeignMembers)
-
-
 def command_for_kept_copy(platform: RepairPlatform) -> Callable[[str], Command]:
     """Return a function that gives the command for rebuilding this cluster from a named copy."""
     gone = platform.picture.names(lambda member: member.host is not HostState.UP)
-    if isinstance(platform, OwnMembers):
+    if platform.cluster.owns_configuration:
         return restore_command_for(gone)
     return lambda name: Command("repair --rebuild --backup {}", name)
 
@@ -156,11 +146,11 @@ async def open_survey(platform: RepairPlatform, run: RepairRun) -> AsyncIterator
     picture = platform.picture
     needs_source = not (picture.has_quorum or picture.histories)
     async with AsyncExitStack() as stack:
-        if isinstance(platform, OwnMembers):
+        if inputs := platform.diagnosis.inputs:
             context = await stack.enter_async_context(platform.cluster.open())
-            survey, connection = await start_survey(context, platform.inputs), context.connection
+            survey, connection = await start_survey(context, inputs), context.connection
             if needs_source:
-                await add_backups(survey, context, platform.inputs)
+                await add_backups(survey, context, inputs)
         else:
             survey = LossSurvey(datetime.now(UTC), foreign_sites(platform.cluster, run.tools_image))
             connection = await stack.enter_async_context(open_endpoints(platform.cluster.config))
@@ -179,8 +169,7 @@ def likely_source(
     That is the snapshot of an interrupted restore, the file of --backup, or the member or backup
     with the highest revision. The first two are also added to the survey.
     """
-    repairs = repairs_in(question)
-    restore = unfinished(platform.context.state) if isinstance(platform, OwnMembers) else None
+    repairs, restore = repairs_in(question), platform.restore
     if restore and any(repair.move.cure is Cure.FINISH_REBUILD for repair in repairs):
         path = restore.source.path
         survey.add_snapshot(

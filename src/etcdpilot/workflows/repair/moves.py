@@ -1,15 +1,14 @@
 """Turns a move of the rule table into repairs, questions and tasks, and a repair into its change.
 
 There is one table of moves for all clusters. What needs only etcd's API stands here. What stops,
-starts or edits a member is left to the `PlatformMoves`.
+starts or edits a member is left to the `RepairPlatform`.
 """
 
 from collections.abc import Iterator
-from contextlib import AbstractAsyncContextManager, nullcontext
 from copy import replace
 
 from etcdpilot.model.advice import Command, Remedy
-from etcdpilot.model.code_names import CRASH_LOOP
+from etcdpilot.model.code_names import CRASH_LOOP, DISK_FAULT
 from etcdpilot.model.etcd.comparison import Effort
 from etcdpilot.model.facts import Ailment, AilmentKind
 from etcdpilot.model.findings import Finding
@@ -57,41 +56,44 @@ def steps_for(  # noqa: C901 - one case for each
 
     `picture` includes the answers that are assumed, such as a lost host.
     """
-    diagnosis, ways = platform.diagnosis, platform.moves
+    diagnosis = platform.diagnosis
     cause, names = cause_of(diagnosis, move), move.members
     match move.cure:
         case Cure.CORRECT:
-            yield from ways.corrections(names)
+            yield from platform.corrections(names)
         case Cure.START:
-            yield from ways.starts(cause, names)
+            yield from platform.starts(cause, names)
         case Cure.SET_ASIDE:
-            yield from ways.endings(cause, names)
+            yield from platform.endings(cause, names)
         case Cure.REJOIN | Cure.REMOVE:
-            yield from ways.rejoins(cause, move, picture)
+            yield from platform.rejoins(cause, move, picture)
         case Cure.PROMOTE:
-            yield from ways.promotions(cause, move, picture)
+            yield from platform.promotions(cause, move, picture)
         case Cure.REPLACE_HOST if can_install(names[0], platform.cluster):
-            yield from ways.host_replacements(cause, names[0], picture)
+            yield from platform.host_replacements(cause, names[0], picture)
         case Cure.REPLACE_HOST:
             yield Repair.asking(cause, RepairRequest(Deed.REMOVE_MEMBER, names[0]))
         case Cure.RENEW:
-            yield from ways.renewals(cause, is_after_start=bool(names))
+            yield from platform.renewals(cause, is_after_start=bool(names))
         case Cure.FREE_SPACE:
-            yield from ways.larger_quotas(cause)
+            yield from platform.larger_quotas(cause)
             yield from ways_to_free_space(cause, diagnosis.evidence)
         case Cure.DISARM:
             purpose = "Compare the members, and clear the alarm"
             yield Repair.asking(cause, RepairRequest(Deed.DISARM), purpose)
         case Cure.MEND:
-            yield from ways.completions()
+            yield from platform.completions()
             for fault in faults_in(diagnosis):
                 yield from cures_for(fault, platform)
         case Cure.REBUILD:
-            yield from ways.rebuilds(cause, names, picture)
+            if any(start.unmounted for start in diagnosis.evidence.starts):  # with the newest data?
+                disk_faults = (each for each in diagnosis.findings if each.rule == DISK_FAULT)
+                yield platform.task(next(disk_faults, cause))
+            yield from platform.rebuilds(cause, names, picture)
         case Cure.FINISH_REBUILD:
-            yield from ways.rebuild_completions(cause, names)
+            yield from platform.rebuild_completions(cause, names)
         case Cure.CALL_PERSON:
-            yield from ways.tasks(cause, names, picture)
+            yield from platform.tasks(cause, names, picture)
 
 
 def can_install(name: str, cluster: Cluster) -> bool:
@@ -126,26 +128,13 @@ def cures_for(fault: Finding, platform: RepairPlatform) -> Iterator[NextStep]:
         answer = replace(rotation, options=(("--new-ca",),))
         yield Question(fault, Topic.CONSENT, "May the CA be replaced?", (answer,))
     elif kind in (AilmentKind.LOCKED_OUT, AilmentKind.EXPIRED_CA):
-        yield from platform.moves.renewals(fault)
+        yield from platform.renewals(fault)
     elif ailment and kind in MENDING:
         yield Repair.asking(fault, mending(ailment))
 
 
 def mending(ailment: Ailment) -> RepairRequest:
     return RepairRequest(MENDING[ailment.kind], ailment.member, ailment.peer_url)
-
-
-def open_request(request: RepairRequest, cluster: Cluster) -> AbstractAsyncContextManager[Change]:
-    """Return a block with the change of a request. Its temporary files end with the block."""
-    deed, lost = request.deed, request.lost
-    if deed in (Deed.RECOVER_QUORUM, Deed.RECOVER_DATA):
-        member = request.member or None
-        return command_changes.recover_from_members(deed.value, cluster, lost=lost, member=member)
-    if deed in (Deed.RESTORE_LATEST, Deed.FINISH_RESTORE):
-        return command_changes.restore(
-            cluster, "latest" if deed is Deed.RESTORE_LATEST else None, lost=lost
-        )
-    return nullcontext(change_of(request, cluster))
 
 
 def change_of(request: RepairRequest, cluster: Cluster) -> Change:  # noqa: C901 - one case for each
@@ -182,7 +171,7 @@ def change_of(request: RepairRequest, cluster: Cluster) -> Change:  # noqa: C901
             return command_changes.pki_rotate_ca()
         case Deed.RESET_PASSWORD:
             return command_changes.recover_password()
-    raise AssertionError(f"{request.deed} needs `open_request`")
+    raise AssertionError(f"{request.deed} replaces data")
 
 
 async def plan_disarming(context: ClusterContext) -> Plan:

@@ -33,7 +33,7 @@ from etcdpilot.observing.members.silent_members import without_waiting_again
 from etcdpilot.planning.repair.faults import cause_of
 from etcdpilot.planning.repair.table import moves
 from etcdpilot.workflows.repair.failed_probes import with_failed_probes
-from etcdpilot.workflows.repair.interface import Attempts, RepairPlatform, RepairRun
+from etcdpilot.workflows.repair.interface import RepairPlatform, RepairRun
 from etcdpilot.workflows.repair.moves import steps_for
 
 ABOUT_HISTORIES = (DIFFERENT_CLUSTERS, SPLIT_BRAIN, DIFFERENT_DATA)
@@ -41,11 +41,22 @@ REBUILDS = (Cure.REBUILD, Cure.FINISH_REBUILD)
 LOSS = "Keys that only the others have are lost."
 
 
-async def step_by_table(platform: RepairPlatform, attempts: Attempts) -> NextStep | None:
-    """Return the repair, question or task that the rule table leads to, or None."""
-    with without_waiting_again(platform.diagnosis.evidence.members):
-        step = await StepFinder(platform, attempts).step_in(platform.picture)
-    return with_failed_probes(step, platform.diagnosis)
+async def next_step_of(platform: RepairPlatform, run: RepairRun | None) -> NextStep | None:
+    """Return the next repair, question or task, or None if the cluster needs nothing.
+
+    That is the step of the rule table, unless a person must act first. Without a `run`, it is for
+    advice.
+    """
+    diagnosis = platform.diagnosis
+    step: NextStep | None = None
+    if fault := blocking_disk_fault(diagnosis):
+        remedy = fault.remedy if diagnosis.inputs else f"Follow the finding {fault.rule}."
+        step = ManualTask(fault, Remedy(remedy))
+    elif platform.has_faults and not (step := platform.step_before_table()):
+        with without_waiting_again(diagnosis.evidence.members):
+            step = await StepFinder(platform).step_in(platform.picture)
+        step = await platform.checked(with_failed_probes(step, diagnosis), run)
+    return platform.last_word(step, run)
 
 
 @dataclass(frozen=True)
@@ -53,7 +64,6 @@ class StepFinder:
     """Walks through the moves of the rule table until the platform can make one."""
 
     platform: RepairPlatform
-    attempts: Attempts
 
     async def step_in(self, picture: Picture) -> NextStep | None:
         """Return the first repair, question or task that the table and the platform offer.
@@ -96,7 +106,7 @@ class StepFinder:
             has_repair = any(isinstance(answer, Repair) for answer in answers)
             return replace(candidate, answers=tuple(answers)) if has_repair else None
         repair = replace(candidate, move=move, rejoining=rejoining_after(move, picture))
-        if self.attempts.has_tried(self.platform, repair):
+        if self.platform.attempts.has_tried(self.platform, repair):
             return None
         return repair if await self.platform.would_help(repair) else None
 

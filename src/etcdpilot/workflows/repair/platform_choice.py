@@ -8,7 +8,7 @@ __lazy_modules__ = [
     "etcdpilot.workflows.repair.foreign.embedded",
     "etcdpilot.workflows.repair.foreign.foreign_members",
     "etcdpilot.workflows.repair.foreign.services",
-    "etcdpilot.workflows.repair.own.own_picture",
+    "etcdpilot.workflows.repair.last_settings",
 ]
 
 from collections.abc import AsyncIterator
@@ -17,6 +17,7 @@ from contextlib import asynccontextmanager
 from etcdpilot.model.etcd.comparison import Effort
 from etcdpilot.model.reports.diagnosis import Diagnosis
 from etcdpilot.model.spec.embedded_etcd import K0s, K3s
+from etcdpilot.planning.repair.classifier import Wishes
 from etcdpilot.workflows.context.cluster import Cluster
 from etcdpilot.workflows.context.cluster_context import ClusterContext
 from etcdpilot.workflows.repair.foreign.chart_pods import chart_of
@@ -25,7 +26,7 @@ from etcdpilot.workflows.repair.foreign.embedded import EmbeddedMembers
 from etcdpilot.workflows.repair.foreign.foreign_members import ForeignMembers
 from etcdpilot.workflows.repair.foreign.services import ServiceMembers
 from etcdpilot.workflows.repair.interface import Attempts, RepairPlatform, RepairRun
-from etcdpilot.workflows.repair.own.own_picture import own_platform
+from etcdpilot.workflows.repair.last_settings import managed_platform
 from etcdpilot.workflows.repair.space import with_space_forecast
 
 
@@ -44,7 +45,7 @@ async def open_platform(
     `is_settled` says that no member is still starting after a repair.
     """
     if cluster.owns_configuration:
-        async with own_platform(cluster, context, diagnosis, run, effort) as platform:
+        async with managed_platform(cluster, context, diagnosis, run, effort) as platform:
             yield platform
         return
     if run is not None:
@@ -62,12 +63,15 @@ async def foreign_platform(
     is_settled: bool = True,
 ) -> ForeignMembers:
     """Return the platform of these members, with what only their hosts or volumes show."""
-    if chart := await chart_of(cluster, diagnosis, attempts, run if is_settled else None):
-        return chart
-    if volumes := volumes_of(cluster.config.installed):
-        containers = ContainerMembers(cluster, diagnosis, attempts)
-        await containers.prepare(volumes)
-        return containers
+    on_volumes: ForeignMembers | None
+    on_volumes = await chart_of(cluster, diagnosis, attempts, run if is_settled else None)
+    if on_volumes is None and (volumes := volumes_of(cluster.config.installed)):
+        on_volumes = ContainerMembers(cluster, diagnosis, attempts)
+        await on_volumes.prepare(volumes)
+    if on_volumes is not None:
+        # The member that --member names is never discarded, unless the others have its writes.
+        on_volumes.wishes = Wishes(run.named if run else ())
+        return on_volumes
     if cluster.config.installed and isinstance(diagnosis.evidence.manager, K3s | K0s):
         return EmbeddedMembers(cluster, diagnosis, attempts, run)
     services = ServiceMembers(cluster, diagnosis, attempts)

@@ -17,8 +17,9 @@ from etcdpilot.workflows.context.cluster_context import ClusterContext
 from etcdpilot.workflows.doctor.diagnose import diagnose
 from etcdpilot.workflows.doctor.past_data_probes import note_losses
 from etcdpilot.workflows.repair.interface import RepairPlatform, RepairRun
-from etcdpilot.workflows.repair.own.own_obstacles import without_ca_key
+from etcdpilot.workflows.repair.next_step import next_step_of
 from etcdpilot.workflows.repair.platform_choice import open_platform
+from etcdpilot.workflows.repair.state_obstacles import without_ca_key
 
 
 async def find_step(
@@ -39,7 +40,7 @@ async def find_step(
                 note_losses(diagnosis.evidence, context.state)
             opened = open_platform(cluster, context, diagnosis, run, effort, is_settled=is_settled)
             async with opened as platform:
-                step = await platform.next_step(run)
+                step = await next_step_of(platform, run)
                 if step is None:
                     await note_killed_changes(cluster, context, diagnosis, run)
                 return platform, step

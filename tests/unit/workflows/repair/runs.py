@@ -6,8 +6,10 @@ from unittest.mock import AsyncMock, MagicMock, Mock
 from etcdpilot.applying.volume_rejoin import VolumeRejoin
 from etcdpilot.model.errors import Refused
 from etcdpilot.model.steps.member_steps import AwaitVote
-from etcdpilot.workflows.repair.interface import RepairRun
+from etcdpilot.workflows.repair.interface import Attempts, RepairRun
+from etcdpilot.workflows.repair.managed_members import ManagedMembers
 from etcdpilot.workflows.repair.moves import steps_for
+from etcdpilot.workflows.repair.next_step import next_step_of
 from etcdpilot.workflows.repair.platform_choice import foreign_platform
 from etcdpilot.workflows.repair.rebuild.left_out_watch import LeftOutWatch
 from etcdpilot.workflows.repair.rebuild.preparation import Preparation, source_chooser
@@ -54,7 +56,24 @@ async def wait_for_unstarted(volume):
 
 async def foreign_next_step(cluster, diagnosis, attempts, run=None):
     platform = await foreign_platform(cluster, diagnosis, attempts, run)
-    return platform, await platform.next_step(run)
+    return platform, await next_step_of(platform, run)
+
+
+class PicturedMembers(ManagedMembers):
+    """Has the picture that a test gives it."""
+
+    picture = None
+
+
+def managed(diagnosis, picture, operations=(), **changes):
+    """Return the platform of a cluster file, for a diagnosis that has the planner's input."""
+    wanted = diagnosis.inputs.wanted
+    cluster, context = Mock(wanted=wanted, owns_configuration=True), Mock(wanted=wanted)
+    platform = PicturedMembers(
+        cluster, diagnosis, Attempts(), operations, goal=Mock(), context=context, **changes
+    )
+    platform.picture = picture
+    return platform
 
 
 def ways_of(platform, move, picture):

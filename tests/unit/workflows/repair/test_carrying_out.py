@@ -17,7 +17,7 @@ from etcdpilot.workflows.repair.dialog import RepairDialog
 from etcdpilot.workflows.repair.foreign import foreign_members
 from etcdpilot.workflows.repair.foreign.foreign_members import ForeignMembers
 from etcdpilot.workflows.repair.interface import Attempts
-from etcdpilot.workflows.repair.own.own_members import OwnMembers
+from etcdpilot.workflows.repair.managed_members import ManagedMembers
 from etcdpilot.workflows.repair.report import RepairReport
 from tests.unit.doctor_evidence import DAY, NOTHING_TO_DO, NOW
 from tests.unit.start_evidence import one_down, seen
@@ -32,7 +32,7 @@ async def test_a_dry_run_changes_no_member_of_a_cluster_file(monkeypatch, dry_ru
     monkeypatch.setattr(execute, "execute", AsyncMock())
     monkeypatch.setattr(execute, "preview", AsyncMock())
     platform = Mock(change_for=AsyncMock(), limited=lambda *_: Change("repair"))
-    await OwnMembers.carry_out(platform, REPLACE, unattended(dry_run=dry_run))
+    await ManagedMembers.carry_out(platform, REPLACE, unattended(dry_run=dry_run))
     assert execute.execute.called is not dry_run
 
 

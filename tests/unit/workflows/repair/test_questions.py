@@ -7,6 +7,7 @@ from unittest.mock import AsyncMock, Mock
 
 import pytest
 
+from etcdpilot.etcd.cluster_connection import ClientConfig
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.consent import Consent, ShownCopy
 from etcdpilot.model.edits import FileEdit, Rejoin
@@ -27,9 +28,9 @@ from etcdpilot.model.next_step import (
 from etcdpilot.model.repair_picture import Cure, Move
 from etcdpilot.planning.repair.faults import INTERRUPTED
 from etcdpilot.workflows.change.interface import Change
-from etcdpilot.workflows.repair.interface import Attempts, PlatformMoves
+from etcdpilot.workflows.repair.interface import Attempts, RepairPlatform
 from etcdpilot.workflows.repair.loop import RepairLoop
-from etcdpilot.workflows.repair.next_step import step_by_table
+from etcdpilot.workflows.repair.next_step import next_step_of
 from tests.unit.data_copies import data_copy
 from tests.unit.doctor_evidence import NO_LEADER, cluster_evidence, member
 from tests.unit.tables import cases, refused_if
@@ -48,7 +49,22 @@ RECOVER = Repair(
 LOSS = Question(fault(), Topic.DATA_LOSS, "?", (replace(REJOIN, options=(ACCEPT_LOSS,)),))
 
 
-class WillingMoves(PlatformMoves):
+class WillingPlatform(RepairPlatform):
+    """Can make each move, and notes those that it makes. The first ones raise `errors`."""
+
+    machine, picture, has_faults, restore = "host", None, True, None
+    cluster = Mock(
+        pods=None,
+        installed=(),
+        config=ClientConfig(()),
+        **{"wanted.names": {"m1", "m2", "m3"}, "wanted.abilities.follows_manager": False},
+    )
+
+    def __init__(self, seen_as=None, copies=(), errors=(), members=()):
+        self.picture, self.errors, self.made = seen_as or picture(), list(errors), []
+        self.diagnosis = diagnosed(cluster_evidence(*members, copies=copies), fault())
+        self.attempts = Attempts()
+
     def repairs(self, *_, **__):
         yield Repair(fault(), Remedy("Repair it."))
 
@@ -62,18 +78,8 @@ class WillingMoves(PlatformMoves):
     def tasks(self, *_):
         yield ManualTask(fault(), Remedy())
 
-
-class WillingPlatform:
-    """Can make each move, and notes those that it makes. The first ones raise `errors`."""
-
-    machine, moves = "host", WillingMoves()
-    cluster = Mock(
-        **{"wanted.names": {"m1", "m2", "m3"}, "wanted.abilities.follows_manager": False}
-    )
-
-    def __init__(self, seen_as=None, copies=(), errors=(), members=()):
-        self.picture, self.errors, self.made = seen_as or picture(), list(errors), []
-        self.diagnosis = diagnosed(cluster_evidence(*members, copies=copies), fault())
+    async def checked(self, step, run):
+        return step
 
     async def would_help(self, repair):
         return True
@@ -101,7 +107,7 @@ SILENT_HOST = "DOWN UNKNOWN SILENT"
     },
 )
 async def test_each_question_of_the_table_needs_its_options(seen_as, expected):
-    assert outcome(await step_by_table(WillingPlatform(seen_as), Attempts())) == expected
+    assert outcome(await next_step_of(WillingPlatform(seen_as), None)) == expected
 
 
 def split(majority, minority):
@@ -123,22 +129,22 @@ def split(majority, minority):
     },
 )
 async def test_only_a_name_chooses_between_histories_with_writes(options, expected):
-    question = await step_by_table(split(9, 7), Attempts())
+    question = await next_step_of(split(9, 7), None)
     assert outcome(question.answered_by(unattended(options).options)) == expected
 
 
 async def test_the_choice_of_a_history_records_the_writes_that_were_shown():
-    question = await step_by_table(split(9, 7), Attempts())
+    question = await next_step_of(split(9, 7), None)
     assert question.answers[0].consent == Consent(("m1", "m3"), (ShownCopy("m2", 7, 0),))
 
 
 async def test_yes_does_not_give_up_the_only_writes_for_an_empty_majority():
-    step = await step_by_table(split(1, 7), Attempts())
+    step = await next_step_of(split(1, 7), None)
     assert isinstance(step, Question) or step.consent.keeps == ("m2",)
 
 
 async def test_histories_without_a_write_need_no_question():
-    assert outcome(await step_by_table(split(1, 1), Attempts())) == "REJOIN m2"
+    assert outcome(await next_step_of(split(1, 1), None)) == "REJOIN m2"
 
 
 @cases(

@@ -121,19 +121,6 @@ class ChartMembers(VolumeMembers):
             self.confirm_lease = lease.confirm
             yield state
 
-    def repair_before_reading(self, cause: Finding) -> Repair:
-        """Return the repair that `doctor` and a dry run name, which read no volume."""
-        picture = replace(self.picture, can_learn=self.manager.can_learn)
-        has_suspect = any(pod.needs_reading for pod in advisers_of(self.diagnosis.evidence))
-        if (
-            has_suspect
-            and picture.bars_rejoin
-            and self.manager.has_claims
-            and not picture.histories
-        ):
-            return rebuild_for_rejoin(cause)
-        return Repair.through(Means.DATA, cause, "Compare the volumes, and repair them")
-
     def note_rollout(self, found: FoundPods) -> None:
         """Count a rollout of the StatefulSet as a fault, so that the repair waits for its end.
 
@@ -286,10 +273,25 @@ class ChartMembers(VolumeMembers):
         standing = Standing.WORKING if pod.works and name not in self.unusable else Standing.DOWN
         return MemberView(name, seat, standing, pod.member, host=HostAccess.READ)
 
-    async def next_step(self, run: RepairRun | None) -> NextStep | None:
-        if self.needs_reading:
-            return self.repair_before_reading(next(iter(self.faults), INTERRUPTED))
-        return await super().next_step(run)
+    @property
+    def has_faults(self) -> bool:
+        return self.needs_reading or super().has_faults
+
+    def step_before_table(self) -> Repair | None:
+        """Return the repair that `doctor` and a dry run name, which read no volume."""
+        if not self.needs_reading:
+            return None
+        cause = next(iter(self.faults), INTERRUPTED)
+        picture = replace(self.picture, can_learn=self.manager.can_learn)
+        has_suspect = any(pod.needs_reading for pod in advisers_of(self.diagnosis.evidence))
+        if (
+            has_suspect
+            and picture.bars_rejoin
+            and self.manager.has_claims
+            and not picture.histories
+        ):
+            return rebuild_for_rejoin(cause)
+        return Repair.through(Means.DATA, cause, "Compare the volumes, and repair them")
 
     def promotions(self, cause: Finding, move: Move, picture: Picture) -> Iterator[NextStep]:
         if INTERRUPTED in self.faults:

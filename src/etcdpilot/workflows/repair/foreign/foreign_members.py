@@ -61,7 +61,6 @@ from etcdpilot.model.state.installed import InstalledMember
 from etcdpilot.observing.installed.routes import distinct_url
 from etcdpilot.observing.members.leaderless import is_leaderless_minority
 from etcdpilot.observing.members.member_evidence import look_at_members
-from etcdpilot.planning.repair.classifier import Wishes, classify
 from etcdpilot.planning.repair.faults import INTERRUPTED, denials_in, have_all_moved
 from etcdpilot.planning.repair.member_verdicts import PlatformFacts
 from etcdpilot.workflows.change.interface import Change
@@ -88,10 +87,10 @@ from etcdpilot.workflows.repair.foreign.foreign_edits import (
     without_joining_options,
 )
 from etcdpilot.workflows.repair.guesses import wording_of
-from etcdpilot.workflows.repair.interface import Attempts, PlatformMoves, RepairRun
+from etcdpilot.workflows.repair.interface import Attempts, RepairPlatform, RepairRun
 from etcdpilot.workflows.repair.lost_hosts import probed_external
 from etcdpilot.workflows.repair.moves import change_of, mending
-from etcdpilot.workflows.repair.next_step import answers_in, blocking_disk_fault, step_by_table
+from etcdpilot.workflows.repair.next_step import answers_in
 from etcdpilot.workflows.repair.rebuild.site import MemberSupervisor, RebuildSite, Rules
 
 OF_CERTIFICATES = (
@@ -110,18 +109,16 @@ WITH_LOGIN = Remedy(
 OWN_FILE = Remedy("If etcdpilot manages it, name its cluster file:", Command("repair -f FILE"))
 
 
-class ForeignMembers(PlatformMoves):
+class ForeignMembers(RepairPlatform):
     """Is the `RepairPlatform` for bare endpoints, and the base of all without a cluster file."""
 
-    machine = "host"
     etcd_dir = ""  # of --etcd-dir, for advice
 
     def __init__(self, cluster: Cluster, diagnosis: Diagnosis, attempts: Attempts) -> None:
         """Sort the findings by whether edits can cure them, and note what can be corrected."""
         if not diagnosis.members:  # after a glance
             diagnosis = replace(diagnosis, members=member_views(diagnosis.evidence))
-        self.cluster, self.diagnosis, self.attempts = cluster, diagnosis, attempts
-        self.before_diagnosis = attempts.so_far()  # a later attempt must not change the picture
+        super().__init__(cluster, diagnosis, attempts)
         config, evidence = cluster.config, diagnosis.evidence
         self.members = diagnosis.members
         notable = (
@@ -139,7 +136,6 @@ class ForeignMembers(PlatformMoves):
         cures = (without_joining_options(finding, config.installed) for finding in self.curable)
         self.editable = [each for each in cures if self.can_make(each.facts.edits)]
         self.renewal = self.unusable_certificates()
-        self.wishes = Wishes()
         self.facts = PlatformFacts(
             can_reissue=self.renewal.is_possible,
             has_start_to_try=any(map(is_start, self.editable)),
@@ -147,13 +143,8 @@ class ForeignMembers(PlatformMoves):
         )
 
     @property
-    def picture(self) -> Picture:
-        """Return the state of the cluster, as the classifier sums it up for the rule table."""
-        return classify(self.diagnosis, self.before_diagnosis, self.wishes, self.facts)
-
-    @property
-    def moves(self) -> PlatformMoves:
-        return self
+    def has_faults(self) -> bool:
+        return bool(self.faults or self.unfinished or self.picture.is_rebuilding)
 
     def unusable_certificates(self) -> Renewal:
         """Find the members' unusable certificates, if a finding suggests that TLS is at fault.
@@ -208,17 +199,12 @@ class ForeignMembers(PlatformMoves):
             if not (is_start(finding) or is_rejoin(finding) or finding.where in waiting)
         ]
 
-    async def next_step(self, run: RepairRun | None) -> NextStep | None:
-        """Return the next repair, question or task, or None if there is no fault.
+    async def checked(self, step: NextStep | None, run: RepairRun | None) -> NextStep | None:
+        """Probe the silent members before a question about their hosts.
 
-        A member that runs without its disk becomes a task. So does a missing login, unless the
-        repair needs none, and a question without a repair among its answers.
+        A missing login becomes a task, unless the repair needs none. So does a question without a
+        repair among its answers.
         """
-        if disk_fault := blocking_disk_fault(self.diagnosis):
-            return ManualTask(disk_fault, Remedy(f"Follow the finding {disk_fault.rule}."))
-        if not (self.faults or self.unfinished or self.picture.is_rebuilding):
-            return None
-        step = await step_by_table(self, self.attempts)
         repairs = [each for each in answers_in(step) if isinstance(each, Repair)]
         no_login = next((each for each in self.faults if each.rule == NO_LOGIN), None)
         if no_login and not (repairs and all(map(needs_no_login, repairs))):
@@ -354,10 +340,6 @@ class ForeignMembers(PlatformMoves):
             ailment = fault.facts.ailment
             if ailment and ailment.kind is kind and self.diagnosis.quorum.holds:
                 yield fault, ailment
-
-    def places_new_hosts(self, move: Move) -> bool:
-        """Tell whether the members that this move gives up can then get the hosts of --new-host."""
-        return False
 
     def after_adoption(self, purpose: str, *commands: Command) -> Remedy:
         """Advise commands that write a member's configuration, and so need a cluster file."""

@@ -15,7 +15,7 @@ from etcdpilot.diagnosing.wording.option_edits import target_of
 from etcdpilot.hosts.data_directory.member_data import STAGING, MemberData
 from etcdpilot.hosts.foreign.foreign_member import ForeignMember
 from etcdpilot.model.advice import Command, Remedy
-from etcdpilot.model.code_names import DISK_FAULT, NO_LOGIN
+from etcdpilot.model.code_names import NO_LOGIN
 from etcdpilot.model.edits import KubeadmEdit, MemberEdit, ServiceEdit
 from etcdpilot.model.facts import Fix
 from etcdpilot.model.findings import Finding
@@ -125,8 +125,8 @@ class ServiceMembers(ForeignMembers):
             copy.runs and copy.kind is CopyKind.RETURNED for copy in self.diagnosis.evidence.copies
         )
 
-    async def next_step(self, run: RepairRun | None) -> NextStep | None:
-        return self.with_new_hosts(self.with_other_hosts(await super().next_step(run)))
+    def last_word(self, step: NextStep | None, run: RepairRun | None) -> NextStep | None:
+        return self.with_new_hosts(self.with_other_hosts(step))
 
     def with_other_hosts(self, step: NextStep | None) -> NextStep | None:
         """Replace a step by a try of the members' hosts that the user has not named.
@@ -230,11 +230,8 @@ class ServiceMembers(ForeignMembers):
     def obstacles(self, cause: Finding) -> Iterator[ManualTask]:
         """Yield the tasks that a person must settle before a rebuild stops any member.
 
-        They are for an unmounted disk, members that only a person starts, and each member that
-        cannot be rebuilt.
+        They are for members that only a person starts, and each member that cannot be rebuilt.
         """
-        if any(start.unmounted for start in self.diagnosis.evidence.starts):
-            yield self.task(next((each for each in self.faults if each.rule == DISK_FAULT), cause))
         if not all(member.manager.can_start for member in self.founders):
             yield self.task(cause)
         for member in self.founders:

@@ -38,7 +38,6 @@ from etcdpilot.model.repair_picture import Cure, Data, MemberPicture, Move, Pict
 from etcdpilot.model.reports.copies import DataCopy
 from etcdpilot.model.reports.histories import History, sides_of
 from etcdpilot.planning.commands.external_member_plans import with_newcomer
-from etcdpilot.planning.repair.classifier import Wishes
 from etcdpilot.planning.repair.faults import FULL
 from etcdpilot.planning.repair.volumes import VolumeJoiner, volume_plan
 from etcdpilot.state.directory import LockedState
@@ -76,15 +75,8 @@ class VolumeMembers(ForeignMembers, ABC):
         """Describe this member's rejoin for the planner."""
         return VolumeJoiner(name, self.data[name].place.peer_urls, self.picture.can_learn)
 
-    def honour_choice(self, run: RepairRun) -> None:
-        """Never discard the member that --member names, unless the others have its writes."""
-        self.wishes = Wishes(run.named)
-
-    async def next_step(self, run: RepairRun | None) -> NextStep | None:
+    def last_word(self, step: NextStep | None, run: RepairRun | None) -> NextStep | None:
         """Word the step for volumes. A question about histories or a loss gets its own code."""
-        if run is not None:
-            self.honour_choice(run)
-        step = await super().next_step(run)
         if isinstance(step, ManualTask):
             return self.with_advice_for_user(step)
         if run is not None and isinstance(step, Question) and step.topic is Topic.HISTORY:

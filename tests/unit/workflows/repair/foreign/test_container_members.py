@@ -20,6 +20,7 @@ from etcdpilot.workflows.repair.foreign import foreign_members, volume_members
 from etcdpilot.workflows.repair.foreign.containers import ContainerMembers, volumes_of
 from etcdpilot.workflows.repair.interface import Attempts
 from etcdpilot.workflows.repair.moves import steps_for
+from etcdpilot.workflows.repair.platform_choice import foreign_platform
 from etcdpilot.workflows.repair.rebuild.site import PeerUrls
 from tests.unit.doctor_evidence import NO_LEADER, cluster_evidence, dead, member
 from tests.unit.start_evidence import all_down, one_down, seen
@@ -46,15 +47,17 @@ BLOCKED = (installed(1, DOCKER), installed(2, DOCKER, files=[BLOCKER]), installe
 REJOIN = Move(Cure.REJOIN, ("m2",))
 
 
-async def containers(evidence, *findings, attempts=None, stamp=""):
+async def containers(evidence, *findings, attempts=None, stamp="", run=None):
     evidence = replace(evidence, installed=evidence.installed or three(DOCKER))
     diagnosis = diagnosed(evidence, *findings)
-    platform = ContainerMembers(cluster_of(evidence), diagnosis, attempts or Attempts())
     states = {"m1": SwapState((), stamp, bool(stamp), False)}
     with patch(
         "etcdpilot.workflows.repair.foreign.containers.look", AsyncMock(return_value=states)
     ):
-        await platform.prepare(volumes_of(evidence.installed))
+        platform = await foreign_platform(
+            cluster_of(evidence), diagnosis, attempts or Attempts(), run
+        )
+    assert isinstance(platform, ContainerMembers)
     return platform
 
 
@@ -211,8 +214,8 @@ async def test_a_rebuild_needs_all_containers(third, findings, stamp, is_offered
     },
 )
 async def test_a_quorum_is_given_up_only_for_the_named_member(seen_as, fate, options, given_up):
-    platform = await containers(one_down(STOPPED, copies=(copy_of(2, fate),)))
-    platform.honour_choice(unattended(options))
+    evidence = one_down(STOPPED, copies=(copy_of(2, fate),))
+    platform = await containers(evidence, run=unattended(options))
     assert (
         with_wishes(seen_as, platform.diagnosis, platform.wishes, platform.facts).names(
             lambda each: each.data is Data.GIVEN_UP

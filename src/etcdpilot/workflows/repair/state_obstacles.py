@@ -23,7 +23,7 @@ from etcdpilot.model.next_step import (
     Topic,
 )
 from etcdpilot.model.plans.plans import PlanningInput
-from etcdpilot.model.repair_picture import Cure, Move, Picture
+from etcdpilot.model.repair_picture import Cure, Move
 from etcdpilot.model.reports.diagnosis import Diagnosis
 from etcdpilot.model.state.observation import BEFORE_RESTORE
 from etcdpilot.model.state.operations import OperationKind
@@ -38,22 +38,21 @@ from etcdpilot.workflows.change.edited_file import replace_text
 from etcdpilot.workflows.context.cluster import Cluster
 from etcdpilot.workflows.context.cluster_context import ClusterContext
 from etcdpilot.workflows.context.cluster_file import read_file
+from etcdpilot.workflows.repair.backup_offers import recovery_on_old_host
 from etcdpilot.workflows.repair.interface import RepairRun
+from etcdpilot.workflows.repair.managed_moves import ManagedMoves
 from etcdpilot.workflows.repair.moves import NEW_CA
-from etcdpilot.workflows.repair.next_step import blocking_disk_fault, task_for
-from etcdpilot.workflows.repair.own.backups import recovery_on_old_host
-from etcdpilot.workflows.repair.own.own_moves import OwnMoves
+from etcdpilot.workflows.repair.next_step import task_for
 
 
 def obstacle_before_goal(context: ClusterContext, diagnosis: Diagnosis) -> ManualTask | None:
     """Return a task if a person must act before any repair can be planned, or None.
 
-    That is so if the state is outdated, unusable or not shared yet, the cluster does not exist or
-    is being destroyed, or a member runs with data that no repair can judge.
+    That is so if the state is outdated, unusable or not shared yet, or if the cluster does not
+    exist or is being destroyed.
     """
-    desired, disk_fault = diagnosis.evidence.desired, blocking_disk_fault(diagnosis)
-    cause = disk_fault or next(iter(diagnosis.findings), INTERRUPTED)
-    if desired is None or diagnosis.evidence.outdated or disk_fault:
+    desired, cause = diagnosis.evidence.desired, next(iter(diagnosis.findings), INTERRUPTED)
+    if desired is None or diagnosis.evidence.outdated:
         return ManualTask(cause, Remedy(cause.remedy))
     if desired.being_destroyed:
         refusal = desired.plan.refusals[0]
@@ -73,9 +72,7 @@ def obstacle_before_goal(context: ClusterContext, diagnosis: Diagnosis) -> Manua
     return None
 
 
-def obstacle_before_table(
-    context: ClusterContext, moves: OwnMoves, picture: Picture
-) -> NextStep | None:
+def obstacle_before_table(context: ClusterContext, moves: ManagedMoves) -> NextStep | None:
     """Return the task or question that must be settled before the rule table is asked, or None.
 
     That is a failing API of Kubernetes, hosts of another state, an unfinished first start or
@@ -90,7 +87,7 @@ def obstacle_before_table(
             what = f"The pod of {name} could not be read: {host.why.rstrip('.')}."
             remedy = Remedy(what, host.remedy, "When Kubernetes answers:", Command("doctor"))
             return ManualTask(cause, remedy)
-    if picture.is_rebuilding or picture.histories:
+    if moves.picture.is_rebuilding or moves.picture.histories:
         return None
     names = sorted(inputs.wanted.names)
     if strangers := tuple(name for name in names if is_of_another_state(name, inputs)):
@@ -110,7 +107,7 @@ def obstacle_before_table(
 
 
 async def without_any_host(
-    question: Question, context: ClusterContext, moves: OwnMoves
+    question: Question, context: ClusterContext, moves: ManagedMoves
 ) -> Question:
     """Reword the question about lost hosts for a cluster in which no member's host answers.
 

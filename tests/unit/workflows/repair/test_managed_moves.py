@@ -31,12 +31,10 @@ from etcdpilot.model.state.restore_record import Restore
 from etcdpilot.model.steps.steps import StopMembers
 from etcdpilot.planning.repair.cures import ChosenMove
 from etcdpilot.workflows.backup.restore_plans import RestoreOptions
-from etcdpilot.workflows.repair import moves
-from etcdpilot.workflows.repair.own import own_moves
-from etcdpilot.workflows.repair.own.own_members import ANY_DATA, OwnMembers
-from etcdpilot.workflows.repair.own.own_moves import OwnMoves
-from etcdpilot.workflows.repair.own.own_obstacles import (
-    obstacle_before_goal,
+from etcdpilot.workflows.repair import managed_moves, moves
+from etcdpilot.workflows.repair.managed_members import ANY_DATA, ManagedMembers
+from etcdpilot.workflows.repair.next_step import next_step_of
+from etcdpilot.workflows.repair.state_obstacles import (
     obstacle_before_table,
     without_ca_key,
 )
@@ -52,7 +50,7 @@ from tests.unit.workflows.repair.broken_clusters import (
     outcome,
     pictured,
 )
-from tests.unit.workflows.repair.runs import asked, unattended
+from tests.unit.workflows.repair.runs import asked, managed, unattended
 
 REBUILDING = Move(Cure.REBUILD)
 
@@ -65,14 +63,9 @@ def seen_as(*texts, **changes):
 def ways_of(move, picture, *findings, observed=None, operations=(), new_hosts=(), **evidence):
     """List the commands that would run, each with the options that it needs."""
     diagnosis = diagnosed(cluster_evidence(**evidence), *findings)
-    observed = observed or inputs()
-    ways = OwnMoves(diagnosis, observed, operations, new_hosts, {})
-    platform = OwnMembers(goal_for(observed), None, diagnosis, observed, picture, ways, "host")
+    diagnosis = replace(diagnosis, inputs=observed or inputs())
+    platform = managed(diagnosis, picture, operations, new_hosts=new_hosts)
     return [described(each) for each in moves.steps_for(move, picture, platform)]
-
-
-def goal_for(observed):
-    return Mock(cluster=Mock(wanted=observed.wanted, owns_configuration=True))
 
 
 def described(way):
@@ -153,7 +146,7 @@ RESCUE = [OpenOperation(OperationKind.RESCUE, ())]
     },
 )
 def test_yes_begins_no_new_ca(monkeypatch, states, operations, stops, expected):
-    monkeypatch.setattr(own_moves, "rescue_steps", Mock(return_value=[StopMembers(stops, "")]))
+    monkeypatch.setattr(managed_moves, "rescue_steps", Mock(return_value=[StopMembers(stops, "")]))
     observed = inputs(states=states)
     assert (
         ways_of(Move(Cure.RENEW), seen_as(), observed=observed, operations=operations) == expected
@@ -168,7 +161,7 @@ def test_yes_begins_no_new_ca(monkeypatch, states, operations, stops, expected):
     },
 )
 def test_yes_finishes_no_change_of_tls_for_a_rejoin(monkeypatch, is_changing, expected):
-    monkeypatch.setattr(own_moves, "needs_tls_migration", lambda _: is_changing)
+    monkeypatch.setattr(managed_moves, "needs_tls_migration", lambda _: is_changing)
     assert ways_of(Move(Cure.REJOIN, (A,)), seen_as("DOWN UNUSABLE")) == [expected]
 
 
@@ -227,7 +220,9 @@ async def test_a_recovery_gets_only_the_consent_that_was_given(
     target = "etcdpilot.workflows.backup.recovery.recovery_change"
     monkeypatch.setattr(target, lambda _, recovery: nullcontext(recovery))
     repair = Repair(fault(), Remedy(), shown_loss=shown, request=RepairRequest(Deed.RECOVER_QUORUM))
-    recovery = await OwnMembers.change_for(Mock(), repair, unattended(options), AsyncExitStack())
+    recovery = await ManagedMembers.change_for(
+        Mock(), repair, unattended(options), AsyncExitStack()
+    )
     assert recovery.options == RestoreOptions("recover quorum", (), False, accepts, limit)
 
 
@@ -249,9 +244,10 @@ async def test_a_recovery_gets_only_the_consent_that_was_given(
         ),
     },
 )
-def test_a_repair_needs_a_cluster_and_its_current_state(evidence, expected):
+async def test_a_repair_needs_a_cluster_and_its_current_state(evidence, expected):
     diagnosis = diagnosed(cluster_evidence(**evidence), fault("DATA-021"))
-    assert outcome(obstacle_before_goal(Mock(wanted=inputs().wanted), diagnosis)) == expected
+    platform = managed(replace(diagnosis, inputs=inputs()), seen_as())
+    assert outcome(await next_step_of(platform, None)) == expected
 
 
 @cases(
@@ -263,9 +259,9 @@ def test_a_repair_needs_a_cluster_and_its_current_state(evidence, expected):
 )
 def test_yes_resets_no_password(monkeypatch, is_in_state, expected):
     monkeypatch.setattr(EtcdObservation, "refusing", {A: Mock(remedy="")})
-    ways = OwnMoves(diagnosed(cluster_evidence()), inputs(), (), (), {})
+    platform = managed(replace(diagnosed(cluster_evidence()), inputs=inputs()), seen_as())
     context = Mock(connection=Mock(can_reset_password=is_in_state))
-    assert outcome(obstacle_before_table(context, ways, seen_as())) == expected
+    assert outcome(obstacle_before_table(context, platform)) == expected
 
 
 def test_yes_does_not_declare_the_key_of_a_ca_lost():
@@ -319,9 +315,7 @@ async def test_the_alarm_corrupt_ends_only_if_all_voters_agree(monkeypatch, seco
 
 def own_platform_with(picture, observed, operations=(), exists=True):
     diagnosis = diagnosed(cluster_evidence(**desired(exists=exists)), fault())
-    ways = OwnMoves(diagnosis, observed, operations, (), {})
-    context = Mock(wanted=observed.wanted)
-    platform = OwnMembers(goal_for(observed), context, diagnosis, observed, picture, ways, "host")
+    platform = managed(replace(diagnosis, inputs=observed), picture, operations)
     platform.would_help = AsyncMock(return_value=True)
     return platform
 
@@ -382,7 +376,7 @@ async def test_the_table_is_followed_only_if_its_picture_can_be_trusted(
     monkeypatch.setattr(
         "etcdpilot.workflows.repair.lost_hosts.ways_forward", AsyncMock(return_value=Remedy())
     )
-    assert outcome(await platform.next_step(None)) == expected
+    assert outcome(await next_step_of(platform, None)) == expected
 
 
 @cases("states, expected", {"a quorum serves": ("dvv", []), "it is needed": ("ddv", ["a person"])})

@@ -15,12 +15,11 @@ from etcdpilot.model.state.member_state import Standing
 from etcdpilot.model.state.observation import HostObservation, ReturnedMember
 from etcdpilot.model.state.operations import OpenOperation, OperationKind
 from etcdpilot.model.state.restore_record import Former
-from etcdpilot.planning.repair.classifier import Wishes
 from etcdpilot.planning.repair.member_verdicts import MemberJudge
 from etcdpilot.planning.repair.table import moves
 from etcdpilot.rendering.pods import STATEFUL_SET_FILE
 from etcdpilot.workflows.repair.interface import Attempts
-from etcdpilot.workflows.repair.own.own_picture import own_picture
+from etcdpilot.workflows.repair.managed_members import ManagedMembers
 from tests.unit.data_copies import copies_of, data_copy
 from tests.unit.doctor_evidence import NOW, cluster_evidence, dead
 from tests.unit.planning.checks.inputs import (
@@ -63,7 +62,9 @@ def classified(observed, evidence=(), operations=(), attempts=None, faults=()):
     if faults:
         first, *others = diagnosis.members
         diagnosis = replace(diagnosis, members=(replace(first, faults=faults), *others))
-    return own_picture(diagnosis, operations, attempts or Attempts(), Wishes())
+    return ManagedMembers(
+        None, diagnosis, attempts or Attempts(), operations, goal=None, context=None
+    ).picture
 
 
 @cases(

@@ -5,85 +5,85 @@ from copy import replace
 from dataclasses import dataclass, field
 
 from etcdpilot.model.addresses import MemberUrl
-from etcdpilot.model.advice import Act, Command, Remedy, instruct
+from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.code_names import (
     APPLY_BLOCKED,
-    DISK_FAULT,
     DRIFTED,
     INTERRUPTED_CHANGE,
 )
-from etcdpilot.model.consent import Consent
 from etcdpilot.model.findings import Finding
 from etcdpilot.model.member_refs import retired
 from etcdpilot.model.next_step import (
     ACCEPT_GUESS,
-    ACCEPT_LOSS,
     NEW_HOST,
     ON_NEW_MEMBERS,
-    REBUILD,
     REPAIR,
     Deed,
     ManualTask,
     Means,
     NextStep,
-    Option,
     Question,
     Repair,
     RepairRequest,
     Topic,
     unless_circular,
 )
-from etcdpilot.model.plans.plans import PlanningInput
-from etcdpilot.model.repair_picture import Cure, Data, HostState, Move, Picture, Seat
-from etcdpilot.model.reports.copies import CopyKind, DataCopy
-from etcdpilot.model.reports.diagnosis import Diagnosis
-from etcdpilot.model.reports.kept_copies import label_of
-from etcdpilot.model.reports.survivors import RECOVERIES
-from etcdpilot.model.reports.way_back import can_be_cancelled, way_to_cancel
+from etcdpilot.model.repair_picture import Cure, HostState, Move, Picture, Seat
 from etcdpilot.model.state.membership import Quorum
-from etcdpilot.model.state.observation import BEFORE_RESTORE
 from etcdpilot.model.state.operations import OpenOperation, OperationKind
 from etcdpilot.model.state.recorded_state import LostHost
-from etcdpilot.model.state.restore_record import Restore
 from etcdpilot.model.steps.steps import StopMembers
 from etcdpilot.model.units import time_text
-from etcdpilot.planning.checks.data_checks import lost_data
-from etcdpilot.planning.checks.scattered import moved_members
-from etcdpilot.planning.commands.recover_quorum import members_with_former_data, only_writer
+from etcdpilot.observing.starts.log_endings import log_report
 from etcdpilot.planning.commands.rescue_plan import no_authority_to_sign, rescue_steps
 from etcdpilot.planning.commands.space_plans import disarm_steps
 from etcdpilot.planning.converge.encryption import needs_tls_migration
 from etcdpilot.planning.converge.member_changes import voting
 from etcdpilot.planning.converge.membership_refusals import is_added_by_others
+from etcdpilot.planning.repair.classifier import Wishes
 from etcdpilot.planning.repair.faults import denials_in, faults_in
-from etcdpilot.workflows.repair.interface import PlatformMoves
+from etcdpilot.planning.repair.member_verdicts import PlatformFacts
+from etcdpilot.workflows.repair.interface import RepairPlatform
 from etcdpilot.workflows.repair.moves import NEW_CA
+from etcdpilot.workflows.repair.restore_moves import finishing_restore, rebuild_questions
 
-LOSSES = {
-    Deed.RECOVER_QUORUM: "Writes that no remaining member has are lost.",
-    Deed.RECOVER_DATA: "Writes that cannot be read any more are lost.",
-    Deed.RESTORE_LATEST: "Writes since the backup are lost.",
-}
-CONSENTS = {
-    REBUILD: "Shall the cluster be rebuilt?",
-    ACCEPT_LOSS: "Do you accept a loss of writes?",
-}
 APPLY = RepairRequest(Deed.APPLY)
 # What `apply` has left undone, or cannot do. A repair only names these.
 OF_OTHER_COMMANDS = (INTERRUPTED_CHANGE, DRIFTED, APPLY_BLOCKED)
 
 
-@dataclass(frozen=True)
-class OwnMoves(PlatformMoves):
+@dataclass(eq=False)
+class ManagedMoves(RepairPlatform):
     """Turns the moves of the rule table into repairs and questions, for a cluster file."""
 
-    diagnosis: Diagnosis
-    inputs: PlanningInput
-    operations: Sequence[OpenOperation]
-    new_hosts: Sequence[str]
-    hosts_in_file: Mapping[str, str]
+    operations: Sequence[OpenOperation] = ()
+    new_hosts: Sequence[str] = ()
+    hosts_in_file: Mapping[str, str] = field(default_factory=dict)
     # By member: the hosts that an earlier command has recorded as lost.
     gone: Mapping[str, LostHost] = field(default_factory=dict)
+    named: tuple[str, ...] = ()  # by --member
+
+    def __post_init__(self) -> None:
+        """Note for the picture the open operations, and the last lines of leaving members.
+
+        A diagnosis does not read those logs. An interrupted restore has had its word about lost
+        hosts.
+        """
+        super().__post_init__()
+        assert self.diagnosis.inputs is not None
+        self.inputs = self.diagnosis.inputs
+        observed, crashed = self.inputs.observed, []
+        for member in self.diagnosis.members:
+            host = observed.reachable.get(observed.host_name(member.name))
+            crash = log_report(host.service.log_tail).crash if host and not member.stays else None
+            if crash and crash.fault.spoils_data:
+                crashed.append(member.name)
+        restore = self.restore = next((x.restore for x in self.operations if x.restore), None)
+        is_rescuing = any(each.kind is OperationKind.RESCUE for each in self.operations)
+        self.wishes = Wishes(self.named, (*(restore.lost if restore else ()), *self.gone))
+        self.facts = PlatformFacts(
+            unusable=crashed, is_rebuilding=bool(restore), is_rescuing=is_rescuing
+        )
 
     def starts(self, cause: Finding, names: tuple[str, ...]) -> Iterator[Repair]:
         """Yield the two commands that can start or restart these members: `apply` and `up`."""
@@ -216,7 +216,7 @@ class OwnMoves(PlatformMoves):
         """
         rescue = RepairRequest(Deed.RESCUE_WITH_NEW_CA)
         answer = replace(Repair.asking(cause, rescue, loses=NEW_CA), options=(("--new-ca",),))
-        if any(operation.kind is OperationKind.RESCUE for operation in self.operations):
+        if self.facts.is_rescuing:
             if self.inputs.observed.membership.quorum.holds or not self.would_stop_majority():
                 yield Repair.asking(cause, rescue, "Finish what was interrupted")
             text = "The members may work again with the old CA. May the rescue stop them?"
@@ -243,136 +243,20 @@ class OwnMoves(PlatformMoves):
     def rebuilds(
         self, cause: Finding, lost: tuple[str, ...], picture: Picture
     ) -> Iterator[NextStep]:
-        """Yield the questions that lead to a rebuild: from the members' data, then from a backup.
+        """Yield a task if all members are `lost`, and then the questions that lead to a rebuild.
 
-        Tasks come before them if a disk is not mounted, or all members are `lost`. If the user has
-        chosen a member with data from before a restore, the only question is whether to go back to
-        that.
+        These name only the lost members that a restore does not leave out by itself: it does that
+        to those that were added by hand, and to former voters with a record.
         """
-        if self.has_unmounted_disk():  # that disk may have the newest data
-            for fault in faults_in(self.diagnosis):
-                if fault.rule == DISK_FAULT:
-                    yield ManualTask(fault, Remedy(fault.remedy))
         if self.inputs.wanted.names <= set(lost):
             yield ManualTask(cause, Remedy(ON_NEW_MEMBERS))
-        lost = tuple(
-            name for name in lost if name in dict(self.inputs.observed.hosts)
-        )  # else added by hand
-        lost = self.still_to_declare(lost, picture)
-        put_back = {
-            each: self.rebuild_from_put_back(cause, each, lost)
-            for each in members_with_former_data(self.inputs)
-        }
-        if picture.kept in put_back and not picture.is_rebuilding:
-            text = f"Shall the cluster go back to the data of {picture.kept}?"
-            yield Question(cause, Topic.DATA_LOSS, text, (put_back[picture.kept],))
-            return
-        for option, request in self.rebuild_requests(picture).items():
-            text = f"Too few members have sound data for a quorum. {CONSENTS[option]}"
-            loses = LOSSES[request.deed]
-            writers = only_writer(self.inputs) if request.deed is Deed.RECOVER_QUORUM else None
-            if writers:
-                text = f"{min(writers)} has every write. Shall it be the only member again?"
-                loses = ""
-            repair = Repair.asking(cause, replace(request, lost=lost), loses=loses)
-            answers = [replace(repair, options=(option,))]
-            if option == ACCEPT_LOSS and not picture.is_rebuilding:
-                answers = [*put_back.values(), *answers]
-            yield Question(cause, Topic.DATA_LOSS, text, tuple(answers))
-
-    def still_to_declare(self, lost: tuple[str, ...], picture: Picture) -> tuple[str, ...]:
-        """Return those of the lost members that a restore does not leave out by their record."""
-        return tuple(x for x in lost if x not in self.gone or picture.member(x).seat is Seat.VOTER)
-
-    def rebuild_requests(self, picture: Picture) -> dict[Option, RepairRequest]:
-        """Return the requests that could rebuild the cluster, by the option that allows each.
-
-        --rebuild allows `recover quorum`, or `recover data` if members are damaged and no history
-        is chosen. It is left out during an interrupted rebuild. --accept-data-loss allows `restore
-        latest`, unless a history is chosen.
-        """
-        recover = RepairRequest(Deed.RECOVER_QUORUM, picture.kept)
-        if not picture.kept and damaged_members(picture, self.inputs):
-            recover = RepairRequest(Deed.RECOVER_DATA)
-        requests = {}
-        if not picture.is_rebuilding:  # otherwise a recovery would only continue
-            requests[REBUILD] = recover
-        if not picture.kept:
-            requests[ACCEPT_LOSS] = RepairRequest(Deed.RESTORE_LATEST)
-        return requests
-
-    def rebuild_from_put_back(self, cause: Finding, name: str, lost: tuple[str, ...]) -> Repair:
-        """Return the repair that rebuilds from a member whose pre-restore data was put back."""
-        request = RepairRequest(Deed.RECOVER_QUORUM, name, lost=lost)
-        purpose = f"Rebuild the cluster from the data of {name}, which is {BEFORE_RESTORE}"
-        repair = Repair.asking(cause, request, purpose, "Writes since then are lost.")
-        return replace(repair, options=(("--member", name),), consent=Consent((name,)))
-
-    def has_unmounted_disk(self) -> bool:
-        """Tell whether the data disk of any examined member is not mounted."""
-        return any(start.unmounted for start in self.diagnosis.evidence.starts)
+        lost = tuple(name for name in lost if name in dict(self.inputs.observed.hosts))
+        lost = tuple(x for x in lost if x not in self.gone or picture.member(x).seat is Seat.VOTER)
+        yield from rebuild_questions(cause, lost, picture, self.inputs)
 
     def rebuild_completions(self, cause: Finding, lost: tuple[str, ...]) -> Iterator[NextStep]:
-        yield self.finishing_restore(cause, lost)
-
-    def finishing_restore(self, cause: Finding, lost: tuple[str, ...]) -> Repair | Question:
-        """Return the repair that finishes an interrupted restore or recovery, or first a question.
-
-        It asks if the old cluster may have accepted writes since the interruption, because no
-        consent covers those. It also asks before it replaces a cluster by a backup: whoever has
-        stopped that restore may have meant to.
-        """
-        restore = next(operation.restore for operation in self.operations if operation.restore)
-        left_out = dict.fromkeys((*restore.lost, *lost))
-        request = RepairRequest(Deed(restore.verb), lost=tuple(left_out))
-        logs = restore.source.old_logs
-        later = self.copies_with_later_writes(restore)
-        if restore.verb not in RECOVERIES and restore.replaced is not None:
-            has_gone_on = later and self.inputs.wanted.abilities.has_shell  # no volume was read
-            if can_be_cancelled(restore) or not has_gone_on:
-                return question_about_restore(cause, restore, request, lost)
-        elif not later:
-            return Repair.asking(cause, request, "Finish what was interrupted")
-        newest = max(later, key=lambda each: each.revision or 0)
-        keeping = Remedy(
-            instruct(
-                f"To keep them, stop the members, save the data of {newest.name} on its host or volume, and restore that:",
-                Act.STOP_ALL,
-            ),
-            Command("recover data {} --out later.db", newest.place.data if newest.place else "DIR"),
-            Command("restore later.db"),
-        )
-        option = REBUILD if logs else ACCEPT_LOSS
-        finish = Repair.asking(cause, request, "To give them up")
-        if restore.verb in RECOVERIES and not logs:
-            finish = Repair.by(cause, request.command.plus("--accept-data-loss"), "To give them up")
-            finish = replace(finish, request=request, shown_loss=())
-        finish = replace(finish, loses=LOSSES[Deed.RESTORE_LATEST], options=(option,))
-        text = (
-            "The old cluster may have accepted writes after the restore began. Do you give them up?"
-        )
-        return Question(cause, Topic.DATA_LOSS, text, (ManualTask(cause, keeping), finish))
-
-    def copies_with_later_writes(self, restore: Restore) -> list[DataCopy]:
-        """Return the old members' data that may have writes from after this restore began.
-
-        Before the restored cluster starts, these are the old members that are up, or have run
-        again. A recovery compares the logs by itself, but only after it has stopped their members,
-        so only running members of given-up histories count. Once it has no such logs, every
-        unsettled old copy counts.
-        """
-        evidence, logs = self.diagnosis.evidence, restore.source.old_logs
-        old = [copy for copy in evidence.copies if copy.kind is CopyKind.RETURNED]
-        up = {name for name, host in self.inputs.observed.reachable.items() if host.is_up}
-        if logs:
-            up &= dict(logs.given_up).keys()
-        ran = [copy for copy in old if restore.may_have_run_again(copy.name, copy.log.term)]
-        later = [copy for copy in old if copy.name in up or (copy in ran and not logs)]
-        if not (logs or self.inputs.wanted.abilities.has_shell):  # no volume was read
-            later = [DataCopy(member.name, member.cluster_id) for member in evidence.returned]
-        if restore.verb in RECOVERIES and not logs:
-            return [copy for copy in (old or later) if not evidence.copies.of(copy).is_settled]
-        return [] if restore.started else later
+        assert self.restore is not None
+        yield finishing_restore(cause, lost, self.restore, self.diagnosis.evidence, self.inputs)
 
     def unfinished(self) -> Iterator[Remedy]:
         """Yield advice on finishing what other commands have left undone, such as an upgrade."""
@@ -416,31 +300,3 @@ class OwnMoves(PlatformMoves):
             cause = cause if is_blocked else faults[0]
             look = "Look for the cause: " + Command("logs MEMBER")
             yield ManualTask(cause, unless_circular(cause.remedy, look))
-
-
-def question_about_restore(
-    cause: Finding, restore: Restore, finishing: RepairRequest, lost: tuple[str, ...]
-) -> Question:
-    """Ask whether an interrupted restore is wanted. The way back to the old data comes first.
-
-    That way needs the hosts that are `lost` since. Then `undo` can go back after the restore.
-    """
-    finish = Repair.asking(cause, finishing, "To finish it", loses=LOSSES[Deed.RESTORE_LATEST])
-    answers: tuple[ManualTask | Repair, ...] = (replace(finish, options=(ACCEPT_LOSS,)),)
-    if set(lost) <= set(restore.lost):
-        answers = (ManualTask(cause, way_to_cancel(restore)), *answers)
-    name = label_of(restore.source.name)
-    text = f"The restore from {name} was interrupted. Shall it replace the cluster's data?"
-    return Question(cause, Topic.DATA_LOSS, text, answers)
-
-
-def damaged_members(picture: Picture, inputs: PlanningInput) -> set[str]:
-    """Name the reachable members that have damaged data, and so cannot start.
-
-    Members whose data is lost, or only lists them at another address, are left out.
-    """
-    unusable = set(picture.names(lambda member: member.data is Data.UNUSABLE))
-    unusable = {
-        each for each in unusable if inputs.observed.host_name(each) in inputs.observed.reachable
-    }
-    return unusable - lost_data(inputs).keys() - set(moved_members(inputs))

@@ -24,9 +24,8 @@ from etcdpilot.model.next_step import (
     Repair,
     RepairRequest,
 )
-from etcdpilot.model.plans.plans import Plan, PlanningInput
-from etcdpilot.model.repair_picture import Cure, HostState, Move, Picture, Seat
-from etcdpilot.model.reports.diagnosis import Diagnosis
+from etcdpilot.model.plans.plans import Plan
+from etcdpilot.model.repair_picture import Cure, HostState, Move, Seat
 from etcdpilot.model.reports.starts import StartFault
 from etcdpilot.model.reports.survivors import RECOVERIES
 from etcdpilot.model.state.recorded_state import LostHost
@@ -48,7 +47,7 @@ from etcdpilot.workflows.change.plan_loop import plan_if_allowed, require_no_ref
 from etcdpilot.workflows.change.planning_input import look_at_whole_cluster
 from etcdpilot.workflows.change.repair_goal import OnlyCure, RepairGoal
 from etcdpilot.workflows.change.returned_members import with_returned_hosts
-from etcdpilot.workflows.context.cluster import Cluster
+from etcdpilot.workflows.commands import command_changes
 from etcdpilot.workflows.context.cluster_context import (
     ClusterContext,
     PlanTerms,
@@ -56,13 +55,14 @@ from etcdpilot.workflows.context.cluster_context import (
     open_through,
 )
 from etcdpilot.workflows.context.cluster_file import interpret
-from etcdpilot.workflows.repair.interface import Attempts, RepairRun
+from etcdpilot.workflows.repair.backup_offers import with_best_backup
+from etcdpilot.workflows.repair.interface import RepairRun
 from etcdpilot.workflows.repair.lost_hosts import probed
-from etcdpilot.workflows.repair.moves import change_of, open_request
-from etcdpilot.workflows.repair.next_step import answers_in, step_by_table
-from etcdpilot.workflows.repair.own.backups import with_best_backup
-from etcdpilot.workflows.repair.own.own_moves import OF_OTHER_COMMANDS, OwnMoves, damaged_members
-from etcdpilot.workflows.repair.own.own_obstacles import (
+from etcdpilot.workflows.repair.managed_moves import OF_OTHER_COMMANDS, ManagedMoves
+from etcdpilot.workflows.repair.moves import change_of
+from etcdpilot.workflows.repair.next_step import answers_in
+from etcdpilot.workflows.repair.restore_moves import damaged_members
+from etcdpilot.workflows.repair.state_obstacles import (
     after_stops_of_returned,
     obstacle_before_goal,
     obstacle_before_table,
@@ -74,8 +74,8 @@ ANY_TOKEN = "trial"
 ANY_DATA = RestoreSource("", "the data", size=0, sha256="", revision=0, keys_hash=None)
 
 
-@dataclass
-class OwnMembers:
+@dataclass(eq=False, kw_only=True)
+class ManagedMembers(ManagedMoves):
     """Is the `RepairPlatform` for members that etcdpilot runs from a cluster file.
 
     `context` is open only until the step is chosen. All trials share its observation.
@@ -83,35 +83,28 @@ class OwnMembers:
 
     goal: RepairGoal
     context: ClusterContext
-    diagnosis: Diagnosis
-    inputs: PlanningInput
-    picture: Picture
-    moves: OwnMoves
-    machine: str
 
     @property
-    def cluster(self) -> Cluster:
-        return self.goal.cluster
+    def has_faults(self) -> bool:
+        return self.diagnosis.is_bad or not is_healthy(self.picture)
 
     @property
     def absent(self) -> tuple[str, ...]:
         """Name the members that are not in the member list, and whose hosts are not up."""
         return self.picture.names(lambda x: x.seat is Seat.OUT and x.host is not HostState.UP)
 
-    async def next_step(self, run: RepairRun | None) -> NextStep | None:
-        """Return the next repair, question or task, or None if the cluster is healthy.
+    def step_before_table(self) -> NextStep | None:
+        """Return what a person must settle first, such as an outdated state."""
+        obstacle = obstacle_before_goal(self.context, self.diagnosis)
+        return obstacle or obstacle_before_table(self.context, self)
 
-        Obstacles such as an outdated state come before the rule table. A question gets the probes
-        of silent hosts and the best backup. A question or a task begins with the stop of members
-        that run with the data from before a restore.
+    async def checked(self, step: NextStep | None, run: RepairRun | None) -> NextStep | None:
+        """Give a question the probes of silent hosts, and the best backup.
+
+        A question or a task begins with the stop of members that run with the data from before a
+        restore.
         """
         context, inputs, picture = self.context, self.inputs, self.picture
-        if not self.diagnosis.is_bad and is_healthy(picture):
-            return None
-        step: NextStep | None = obstacle_before_goal(context, self.diagnosis)
-        if step := step or obstacle_before_table(context, self.moves, picture):
-            return step
-        step = await step_by_table(self, run.attempts if run else Attempts())
         if step is None or isinstance(step, Repair):
             return step
         gone = picture.names(lambda member: member.host is HostState.SILENT)
@@ -120,7 +113,7 @@ class OwnMembers:
             and not picture.has_quorum
             and inputs.wanted.names <= set(gone)
         ):
-            return await without_any_host(step, context, self.moves)
+            return await without_any_host(step, context, self)
         step = await probed(step, gone, context)
         if run is None or not run.backup:
             step = await with_best_backup(step, context, inputs, names_kept=run is None)
@@ -137,10 +130,6 @@ class OwnMembers:
             self.context.hosts.routes.require(running)
         elif running.issuperset(move.members):
             self.context.hosts.routes.require(move.members)
-
-    def places_new_hosts(self, move: Move) -> bool:
-        """Return True: a member of a cluster file is installed wherever it moves."""
-        return True
 
     async def would_help(self, repair: Repair) -> bool:
         """Tell whether the repair has anything useful to do, by planning it without any change.
@@ -205,7 +194,7 @@ class OwnMembers:
         is_changing = wanted.former or wanted.before or self.inputs.recorded.rollout
         if (
             is_changing
-            or self.moves.operations
+            or self.operations
             or damaged_members(picture, self.inputs) - set(repair.move.members)
         ):
             return False
@@ -222,16 +211,20 @@ class OwnMembers:
         A narrow one gets a plan for only the move's members, because its command would do more.
         Members that follow a manager have no such plans.
         """
-        request, (cure, names) = repair.request, repair.move
-        follows_manager = self.cluster.wanted.abilities.follows_manager
+        cluster, request, (cure, names) = self.cluster, repair.request, repair.move
+        follows_manager = cluster.wanted.abilities.follows_manager
         if cure is Cure.REMOVE and follows_manager:
             request = RepairRequest(Deed.REMOVE_MEMBER, names[0])
+        if request and request.verb in RECOVERIES:  # only to finish one
+            return command_changes.recover_from_members(request.verb, cluster, lost=request.lost)
+        if request and request.deed is Deed.FINISH_RESTORE:
+            return command_changes.restore(cluster, lost=request.lost)
         if request and (follows_manager or not is_narrow(repair)):
-            return open_request(request, self.cluster)
+            return nullcontext(change_of(request, cluster))
         change = Change("repair", partial(plan_move, ChosenMove(repair, self.inputs, self.picture)))
         is_in_file = cure is Cure.REPLACE_HOST and names[0] in self.inputs.wanted.names
         if is_in_file and request and not request.awaits_host:
-            change = replace(change, edit=change_of(request, self.cluster).edit)
+            change = replace(change, edit=change_of(request, cluster).edit)
         return nullcontext(change)
 
     async def trial(self, change: Change) -> Plan:
@@ -244,7 +237,7 @@ class OwnMembers:
         context = replace(self.context, wanted=self.inputs.wanted, state=state, terms=terms)
         async with AsyncExitStack() as stack:
             stack.callback(setattr, context.hosts, "wanted", context.hosts.wanted)
-            file = await read_and_edit(self.goal.cluster.file, state, change)
+            file = await read_and_edit(self.cluster.file, state, change)
             hosts = {member.name: member.host for member in file.wanted_before.members}
             if any(member.host != hosts.get(member.name) for member in file.wanted.members):
                 context = await stack.enter_async_context(open_cluster(file.wanted, state))
@@ -359,7 +352,7 @@ class OwnMembers:
         from etcdpilot.workflows.backup import restore
         from etcdpilot.workflows.state.lost_site import backup_task
 
-        cluster = self.goal.cluster
+        cluster = self.cluster
         run.user.show_restored(cluster)
         completed = restore.completed_restore(cluster.state)
         if completed:

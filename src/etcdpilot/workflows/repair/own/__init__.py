@@ -1,1 +1,0 @@
-"""Repairs the members of a cluster file."""
