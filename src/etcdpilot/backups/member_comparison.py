@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+__lazy_modules__ = ["etcdpilot.observing.probes.served_records"]  # `backup verify` needs no client
+
 import asyncio
 from collections import deque
 from collections.abc import Iterator
@@ -14,8 +16,9 @@ from etcdpilot.etcd.errors import Compacted
 from etcdpilot.libs.key_value import KeyValue
 from etcdpilot.libs.snapshot.arrival import Arrival
 from etcdpilot.libs.snapshot.bbolt import BoltFile
+from etcdpilot.libs.snapshot.key_table import key_table
 from etcdpilot.libs.snapshot.mvcc import read_revisions, records
-from etcdpilot.libs.snapshot.records import is_tombstone, key_value, revision_of
+from etcdpilot.libs.snapshot.records import is_tombstone, key_of, key_value, revision_of
 from etcdpilot.libs.snapshot.values import (
     Expected,
     Fault,
@@ -25,9 +28,11 @@ from etcdpilot.libs.snapshot.values import (
     Verdict,
 )
 from etcdpilot.libs.snapshot.verify import verify
+from etcdpilot.libs.sorted_pages import unequal
 from etcdpilot.model.errors import ClusterFailed
 from etcdpilot.model.etcd.capabilities import Capability
 from etcdpilot.model.etcd.comparison import is_quick_to_hash
+from etcdpilot.observing.probes.served_records import served_records
 
 if TYPE_CHECKING:
     from etcdpilot.etcd.client import CoreClient
@@ -98,13 +103,14 @@ def judged(verdict: Verdict, how: KeysCompared, difference: str) -> Verdict:
 
 async def present_keys(member: CoreClient, path: Path, revision: int) -> str:
     """The first difference; empty if there is none."""
-    from etcdpilot.observing.keys.snapshot_comparison import digest, read_snapshot
-
-    left, _ = await asyncio.to_thread(read_snapshot, path)
-    async for pair in member.kv.scan(revision=revision):
-        if left.pop(pair.key, None) != digest(pair):
-            return differs(pair.key, revision)
-    return differs(next(iter(left)), revision) if left else ""
+    with BoltFile.open(path) as database:
+        async with key_table(database) as keys:
+            served = served_records(member, revision=revision)
+            async for key, *both in unequal(keys.pages(), served, key_of):
+                stored, live = (each and key_value(each) for each in both)
+                if stored != live:
+                    return differs(key, revision)
+    return ""
 
 
 async def sampled_keys(member: CoreClient, path: Path) -> str:

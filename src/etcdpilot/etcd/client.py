@@ -21,6 +21,7 @@ if TYPE_CHECKING:
     from etcdpilot.etcd.api.leases import Leases
     from etcdpilot.etcd.api.maintenance import Maintenance
     from etcdpilot.etcd.api.member_list import ClusterService
+    from etcdpilot.etcd.api.range_pages import Ranges
     from etcdpilot.etcd.api.watch import Watcher
     from etcdpilot.model.etcd.answers import WatchEvent, WatchProgress
 
@@ -85,6 +86,12 @@ class CoreClient:
         from etcdpilot.etcd.api.kv import Kv
 
         return Kv(self._calls)
+
+    @cached_property
+    def ranges(self) -> Ranges:
+        from etcdpilot.etcd.api.range_pages import Ranges
+
+        return Ranges(self._calls)
 
     @cached_property
     def leases(self) -> Leases:

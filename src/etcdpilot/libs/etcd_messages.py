@@ -11,6 +11,7 @@ from google.protobuf import descriptor_pb2, descriptor_pool, message_factory
 # Each field is number:name:type. A type with * is repeated.
 SCHEMA = {
     "KeyValue": "1:key:bytes 2:create_revision:int64 3:mod_revision:int64 4:version:int64 5:value:bytes 6:lease:int64",
+    "Page": "2:records:*bytes",  # of an answer to a range read, with each KeyValue left encoded
     "Lease": "1:id:int64 2:ttl:int64 3:remaining:int64",
     "AlarmMember": "1:member:uint64 2:alarm:int64",
     "UserOptions": "1:no_password:bool",

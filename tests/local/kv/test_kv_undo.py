@@ -19,6 +19,7 @@ from etcdpilot.etcd.errors import Failure, UnknownOutcome
 from etcdpilot.libs.salvage.new_member import member_json
 from etcdpilot.libs.snapshot.table_values import StoredMember
 from etcdpilot.libs.snapshot.writer import write_snapshot
+from etcdpilot.observing.probes.served_records import served_records
 from etcdpilot.testing.local_cluster import LocalCluster
 from etcdpilot.workflows.keys.undo_writes import KeyUndo, plan_undo
 from lab.support.extent import only_long
@@ -48,7 +49,7 @@ async def undo(
     client: CoreClient, revision: int, meanwhile: Callable[[], Awaitable[Any]], **options: bool
 ) -> KeyUndo:
     options = {"only_missing": False, "drop_leases": False} | options
-    plan = await plan_undo(client, b"/u/", client.kv.scan("/u/", revision=revision), **options)
+    plan = await plan_undo(client, b"/u/", served_records(client, b"/u/", revision), **options)
     work = KeyUndo(client, plan)
     await work.run(meanwhile)
     return work

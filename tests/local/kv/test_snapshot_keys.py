@@ -9,6 +9,7 @@ from copy import replace
 from itertools import pairwise
 
 import pytest
+from google_crc32c import value as crc32c
 
 from etcdpilot import Access, Client, Compacted, Delete, Put
 from etcdpilot.etcd.api import range_pages
@@ -16,11 +17,13 @@ from etcdpilot.etcd.api.snapshot_stream import SnapshotStream
 from etcdpilot.features.keys.queries import tree
 from etcdpilot.features.keys.views import tree_document
 from etcdpilot.libs.snapshot.bbolt import Corrupt
+from etcdpilot.libs.snapshot.records import key_of
 from etcdpilot.model.etcd.comparison import Effort
 from etcdpilot.model.reports.progress import listener
 from etcdpilot.observing.members import digests
 from etcdpilot.observing.members.digests import checksum_of
 from etcdpilot.observing.probes import snapshot_keys
+from etcdpilot.observing.probes.served_records import served_records
 from etcdpilot.testing.local_cluster import LocalCluster
 from lab.support.etcd_versions import usual_etcd
 from lab.support.extent import long_case
@@ -66,7 +69,11 @@ async def from_snapshot(etcd, first, prefix=b"", ahead=0):
     revision = first.header.revision + ahead
     sent = etcd.maintenance.snapshot()
     keys = snapshot_keys.measured_keys(sent, prefix, revision, first, checksum_of, "reading")
-    return [each async for each in keys]
+    return [each async for page in keys for each in zip(*page, strict=True)]
+
+
+async def from_range_reads(etcd, prefix=b""):
+    return [(key_of(x), crc32c(x)) async for page in served_records(etcd, prefix) for x in page]
 
 
 async def change_at_random(etcd, chance):
@@ -93,7 +100,7 @@ async def test_random_histories_give_the_keys_of_range_reads(etcd, seed, monkeyp
             await compact(etcd)
         prefix = chance.choice((b"", b"/1/"))
         first = await first_page(etcd, prefix)
-        expected = [(kv.key, checksum_of(kv)) async for kv in etcd.kv.scan(prefix)]
+        expected = await from_range_reads(etcd, prefix)
         await change_at_random(etcd, chance)
         assert await from_snapshot(etcd, first, prefix) == expected
 
@@ -101,7 +108,7 @@ async def test_random_histories_give_the_keys_of_range_reads(etcd, seed, monkeyp
 async def test_pages_that_span_several_pieces_of_the_stream_are_read(etcd):
     for number in range(5):
         await etcd.put(f"/large/{number}", random.Random(number).randbytes(1_400_000))
-    expected = [(kv.key, checksum_of(kv)) async for kv in etcd.kv.scan()]
+    expected = await from_range_reads(etcd)
     assert await from_snapshot(etcd, await first_page(etcd)) == expected
 
 

@@ -115,13 +115,17 @@ def test_a_damaged_snapshot_with_a_matching_checksum_is_reported(
     assert broken > PLACES // 4
 
 
+async def _differences_from_itself(database: BoltFile) -> list:
+    return [each async for each in differences(database, database)]
+
+
 def _read_everything(path: Path) -> None:
     """Damaged pages may make a reader raise Corrupt, but no other exception."""
     for read in (
         lambda file: list(live_keys(file)),
         read_tables,
         sizes_by_prefix,
-        lambda f: list(differences(f, f)),
+        lambda file: asyncio.run(_differences_from_itself(file)),
     ):
         try:
             with BoltFile.open(path) as database:

@@ -30,7 +30,7 @@ from etcdpilot.state.records import RECORDING
 from etcdpilot.workflows.backup.stream import record
 from etcdpilot.workflows.context.cluster import Cluster
 from etcdpilot.workflows.context.recorded_changes import chains_in
-from etcdpilot.workflows.keys.backup_keys import sorted_keys
+from etcdpilot.workflows.keys.backup_keys import decoded_pages, sorted_keys
 from lab.support.local.raw_etcd import RawCluster
 
 PATIENCE = 120.0
@@ -159,8 +159,8 @@ class Recorded:
         chains = self.chains
         async with rebuilt(chains, await locate(chains, moment)) as snapshot:
             with BoltFile.open(snapshot.path) as database:
-                with sorted_keys(database, b"") as found:
-                    keys = list(found)
+                async with sorted_keys(database, b"") as found:
+                    keys = [kv async for page in decoded_pages(found) for kv in page]
                 return keys, "\n".join(snapshot.notes)
 
     async def write(self, count: int, value: bytes = b"v") -> None:

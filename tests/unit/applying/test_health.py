@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import asyncio
-from bisect import bisect_left
 from copy import replace
 from dataclasses import dataclass, field
 from itertools import count
@@ -14,17 +13,20 @@ import pytest
 
 from etcdpilot.applying import waits
 from etcdpilot.applying.health import data_proof
+from etcdpilot.etcd.api.kv import Kv
+from etcdpilot.etcd.api.range_pages import Ranges
 from etcdpilot.etcd.endpoints import Endpoint
 from etcdpilot.etcd.errors import Compacted, Unavailable
 from etcdpilot.libs.key_value import KeyValue
 from etcdpilot.model.errors import ClusterFailed
-from etcdpilot.model.etcd.answers import Alarm, AlarmType, HashOfKeys, Header, RangeResult
+from etcdpilot.model.etcd.answers import Alarm, AlarmType, HashOfKeys, Header
 from etcdpilot.model.etcd.comparison import Effort, differences
 from etcdpilot.model.knowledge import Known, Unknown
 from etcdpilot.model.spec.abilities import OF_SYSTEMD
 from etcdpilot.model.state.observation import EtcdObservation
 from etcdpilot.observing.clock import until
 from etcdpilot.observing.members import digests
+from tests.support.doubles.range_answers import range_answer
 from tests.support.doubles.simulated_members import simulated_status
 
 SMALL, MEDIUM, LARGE = 2**20, 100 * 2**20, 4 * 2**30
@@ -70,15 +72,11 @@ class Cluster:
             header = self.status(name).header
             return HashOfKeys(header, value, revision or header.revision, compacted)
 
-        async def read(start, *, limit, revision, serializable, range_end=b"\0", **_):
+        async def unary(method, request, timeout):
             await self.call("range", name)
-            if revision < self.compacted:
+            if request.revision < self.compacted:
                 raise Compacted("Range", "compacted")
-            keys = sorted(self.keys[name])
-            end = None if range_end == b"\0" else bisect_left(keys, range_end)
-            keys = keys[bisect_left(keys, start) : end]
-            kvs = tuple(self.keys[name][key] for key in keys[:limit])
-            return RangeResult(self.status(name).header, kvs, len(keys), len(keys) > limit)
+            return range_answer(self.keys[name], request, self.status(name).revision)
 
         async def status(timeout):
             return self.status(name)
@@ -87,11 +85,13 @@ class Cluster:
             if self.catches_up:
                 del self.behind[name]
 
+        calls = SimpleNamespace(unary=unary)
         snapshot = Mock(side_effect=ClusterFailed("Only root gets a snapshot."))
         maintenance = SimpleNamespace(hash_of_keys=hash_of_keys, status=status, snapshot=snapshot)
         return SimpleNamespace(
             maintenance=maintenance,
-            kv=SimpleNamespace(range=read, get=get),
+            kv=SimpleNamespace(range=Kv(calls).range, get=get),
+            ranges=Ranges(calls),
             auth=AsyncMock(**{"users.return_value": (), "roles.return_value": ()}),
             leases=SimpleNamespace(list=AsyncMock(side_effect=lambda timeout: self.leases(name))),
         )

@@ -3,27 +3,28 @@
 from __future__ import annotations
 
 import tracemalloc
+from itertools import batched
 
 from hypothesis import given
 from hypothesis import strategies as st
 
-from etcdpilot.features.keys.key_size_tree import Branch, parts_of
-from etcdpilot.features.keys.views import tree_lines
+from etcdpilot.features.keys.key_size_tree import PART, Branch
+from etcdpilot.features.keys.views import tree_blocks
 
 KEYS = st.sets(st.text("a-/z", min_size=1, max_size=6).map(str.encode))
 
 
-@given(KEYS, st.integers(1, 4))
-def test_every_branch_counts_the_keys_below_it(keys, depth):
-    root, paths = Branch(), {key: parts_of(key, b"", depth) for key in sorted(keys)}
-    for key, parts in paths.items():
-        root.add(parts, len(key))
+@given(KEYS, st.integers(1, 4), st.sampled_from([b"", b"/", b"a", b"/a"]), st.integers(1, 9))
+def test_every_branch_counts_the_keys_below_it(keys, depth, prefix, in_a_page):
+    root, paths = Branch(), {prefix + key: PART.findall(key) for key in sorted({b"", *keys})}
+    for page in batched(paths, in_a_page, strict=False):
+        root.add_keys(list(page), list(map(len, page)), prefix, depth)
 
     def check(branch, path):
         inside = {key: parts for key, parts in paths.items() if parts[: len(path)] == path}
         assert (branch.keys, branch.size) == (len(inside), sum(map(len, inside)))
         assert branch.own == (path in inside.values())
-        names = {parts[len(path)] for parts in inside.values() if parts != path}
+        names = {parts[len(path)] for parts in inside.values() if parts[:depth] != path}
         assert [name for name, _ in branch.below()] == sorted(names)
         for name, below in branch.below():
             check(below, [*path, name])
@@ -36,8 +37,8 @@ def test_a_listing_needs_little_more_memory_than_the_names_of_its_keys():
     try:
         root = Branch()
         for number in range(10_000):
-            root.add([b"/bulk", b"/%08d" % number], 7400)
-        assert sum(1 for _ in tree_lines(root, b"")) == 10_002
+            root.add_keys([b"/bulk/%08d" % number], [7400], b"", 2)
+        assert sum(block.count("\n") + 1 for block in tree_blocks(root, b"")) == 10_002
         _, peak = tracemalloc.get_traced_memory()
     finally:
         tracemalloc.stop()

@@ -1,7 +1,6 @@
 """The counts by prefix, against a plain comparison of two dictionaries."""
 
 import random
-from contextlib import ExitStack
 
 import pytest
 
@@ -10,19 +9,16 @@ from etcdpilot.libs.key_tally import KeyTally
 
 
 def rows_of(before, after):
-    with ExitStack() as files:
-        tally = KeyTally(files)
-        for side, writes in ((tally.before, before), (tally.after, after)):
-            for key, value in writes:
-                side.add(key, value)
-        list(tally.count())
+    tally, before, after = KeyTally(), dict(before), dict(after)
+    for key in sorted(before | after):
+        old, new = before.get(key), after.get(key)
+        if old != new:
+            tally.add(key, was_there=old is not None, is_there=new is not None)
     return tally.rows()
 
 
 @pytest.mark.parametrize("folders", [1, 3, 40])
 def test_each_difference_counts_for_its_longest_listed_prefix(folders, monkeypatch):
-    monkeypatch.setattr(key_tally, "PARTITIONS", 4)
-    monkeypatch.setattr(key_tally, "BUFFERED_WORDS", 30)
     monkeypatch.setattr(key_tally, "MOST_PREFIXES", 20)
     draw = random.Random(folders)
 

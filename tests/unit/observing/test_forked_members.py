@@ -4,6 +4,8 @@ from types import SimpleNamespace
 
 import pytest
 
+from etcdpilot.etcd.api.kv import Kv
+from etcdpilot.etcd.api.range_pages import Ranges
 from etcdpilot.libs.key_value import KeyValue
 from etcdpilot.model.reports.starts import DataReport
 from etcdpilot.observing.keys.separate_histories import (
@@ -13,28 +15,28 @@ from etcdpilot.observing.keys.separate_histories import (
     has_other_writes,
     oldest_differences,
 )
+from tests.support.doubles.range_answers import range_answer
 
 
 class Member:
     """Answers ranges as etcd does, and notes the bytes of values that it loads for each."""
 
     def __init__(self, keys, value_size, without=()):
-        self.kvs = [
-            KeyValue(b"/%06d" % number, b"", number + 2, number + 2, 1, 0)
+        self.kvs = {
+            b"/%06d" % number: KeyValue(b"/%06d" % number, b"", number + 2, number + 2, 1, 0)
             for number in range(keys)
             if number not in without
-        ]
+        }
         self.value_size, self.loaded = value_size, []
-        self.kv = self.maintenance = self
+        self.kv, self.ranges, self.maintenance = Kv(self), Ranges(self), self
 
     async def status(self, **_):
         return SimpleNamespace(most_in_use=len(self.kvs) * self.value_size)
 
-    async def range(self, start, *, limit=0, count_only=False, **_):
-        rest = [each for each in self.kvs if each.key >= (start or b"")]
-        page = [] if count_only else rest[: limit or None]
-        self.loaded.append(len(page) * self.value_size)
-        return SimpleNamespace(kvs=page, count=len(rest), more=len(page) < len(rest))
+    async def unary(self, method, request, timeout):
+        answer = range_answer(self.kvs, request)
+        self.loaded.append(len(answer.kvs) * self.value_size)
+        return answer
 
 
 @pytest.mark.parametrize(("keys", "value_size"), [(2000, 1 << 20), (20_000, 100_000)])
@@ -48,7 +50,7 @@ async def test_equal_members_with_large_values_load_one_small_page(keys, value_s
 async def test_small_values_give_the_whole_sample():
     one, other = Member(3 * PAGE_KEYS, 5000), Member(3 * PAGE_KEYS, 5000)
     await oldest_differences(one, other, 1)
-    assert other.loaded == [PAGE_KEYS * 5000]
+    assert sum(other.loaded) == PAGE_KEYS * 5000
 
 
 async def test_a_missing_key_is_found_beyond_the_first_page():

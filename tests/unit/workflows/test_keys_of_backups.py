@@ -10,13 +10,13 @@ from etcdpilot.libs.snapshot.bbolt import BoltFile
 from etcdpilot.libs.snapshot.events import record_name, record_value
 from etcdpilot.libs.snapshot.snapshot_diff import differences
 from etcdpilot.libs.snapshot.writer import write_snapshot
-from etcdpilot.observing.keys.key_counts import ExtraTime
-from etcdpilot.workflows.keys.backup_keys import sorted_keys
+from etcdpilot.observing.keys.key_counts import ExtraTime, count_differences
+from etcdpilot.workflows.keys.backup_keys import decoded_pages, sorted_keys
 
 
 @pytest.mark.parametrize("revision", [0, 150])
 @pytest.mark.parametrize("prefix", [b"", b"/1"])
-def test_the_live_keys_of_a_revision_come_in_the_order_of_bytes(tmp_path, prefix, revision):
+async def test_the_live_keys_of_a_revision_come_in_the_order_of_bytes(tmp_path, prefix, revision):
     draw, records, live = random.Random(1), [], {}
     for at in range(2, 300):
         key, is_deletion = b"/%d\xff" % draw.randrange(40), draw.random() < 0.3
@@ -27,13 +27,14 @@ def test_the_live_keys_of_a_revision_come_in_the_order_of_bytes(tmp_path, prefix
     write_snapshot(tmp_path / "db", {b"key": records, b"meta": []})
 
     expected = [live[key] for key in sorted(live) if live[key]]
-    with BoltFile.open(tmp_path / "db") as file, sorted_keys(file, prefix, revision) as found:
-        assert len(found) == len(expected) > 0
-        assert [kv for page in found.pages() for kv in page] == expected
+    with BoltFile.open(tmp_path / "db") as file:
+        async with sorted_keys(file, prefix, revision) as found:
+            assert len(found) == len(expected) > 0
+            assert [kv async for page in decoded_pages(found) for kv in page] == expected
 
 
 @pytest.mark.parametrize("size", [1, 5000])
-def test_two_snapshots_differ_by_values_and_revisions_also_in_large_records(tmp_path, size):
+async def test_two_snapshots_differ_by_values_and_revisions_also_in_large_records(tmp_path, size):
     def snapshot(name, changes):
         records = []
         for at, (key, value) in enumerate(changes.split(), 2):
@@ -46,7 +47,7 @@ def test_two_snapshots_differ_by_values_and_revisions_also_in_large_records(tmp_
         snapshot("old", "e1 d1 c1 b1 f1 f-") as old,
         snapshot("new", "e1 d2 c1 b1 c- b1 a1") as new,
     ):
-        found = [(each.key, each.kind.value) for each in differences(old, new)]
+        found = [(each.key, each.kind.value) async for each in differences(old, new)]
     assert found == [(b"a", "added"), (b"b", "rewritten"), (b"c", "removed"), (b"d", "changed")]
 
 
@@ -58,3 +59,20 @@ async def test_only_small_keys_extend_the_time_of_a_comparison(keys, size, more)
         end = limit.when()
         ExtraTime(limit).note(keys, keys * size)
         assert limit.when() - end == pytest.approx(more)
+
+
+async def test_only_other_values_count_and_our_own_keys_do_not(tmp_path):
+    def snapshot(name, first_revision, **values):
+        records = []
+        for at, (key, value) in enumerate(values.items(), first_revision):
+            kv = KeyValue(b"/%s/a" % key.encode(), value, at, at, 1, 0)
+            records.append((record_name(at, 0), record_value(kv)))
+        write_snapshot(tmp_path / name, {b"key": records, b"meta": []})
+        return tmp_path / name
+
+    old = snapshot("old", 2, same=b"", etcdpilot=b"1", lost=b"", other=b"1")
+    new = snapshot("new", 9, same=b"", etcdpilot=b"2", other=b"2", added=b"", more=b"")
+    counts = (await count_differences(old, new)).value
+    assert (counts.lost, counts.changed, counts.added) == (1, 1, 2)
+    assert (counts.keys_before, counts.keys_after) == (3, 4)
+    assert (counts.revision_before, counts.revision_after) == (5, 13)

@@ -20,8 +20,12 @@ from etcdpilot.backups.interface import StoreFailed
 from etcdpilot.backups.keyring import Keyring
 from etcdpilot.cli.backup.drill import record_success
 from etcdpilot.diagnosing.database.returned_member_rules import returned_members
+from etcdpilot.etcd import etcd_pb2 as pb
+from etcdpilot.etcd.api.range_pages import Ranges
+from etcdpilot.libs.etcd_messages import MESSAGES
 from etcdpilot.libs.key_value import KeyValue
-from etcdpilot.libs.snapshot.table_values import StoredLease
+from etcdpilot.libs.snapshot.events import record_name, record_value
+from etcdpilot.libs.snapshot.writer import write_snapshot
 from etcdpilot.model.errors import ClusterFailed
 from etcdpilot.model.etcd.versions import Version
 from etcdpilot.model.knowledge import Known, Unknown
@@ -495,19 +499,22 @@ def test_entries_that_a_later_leader_may_have_replaced_are_no_base() -> None:
     assert may_be_base(replace(cut_off, uncommitted=0), LogEnd(3, 20))
 
 
-async def test_leases_that_end_during_a_drill_are_not_missing(
-    monkeypatch: pytest.MonkeyPatch,
-) -> None:
-    keys = {
-        name: snapshot_comparison.digest(KeyValue(name, b"", 1, 1, 1, lease))
-        for name, lease in ((b"short", 15), (b"long", 3600), (b"without a lease", 0))
-    }
-    leases = tuple(StoredLease(ttl, ttl, 0) for ttl in (15, 3600))
-    tables = SimpleNamespace(leases=leases, users=(), roles=())
-    monkeypatch.setattr(snapshot_comparison, "read_snapshot", lambda path: (keys, tables))
+async def test_leases_that_end_during_a_drill_are_not_missing(tmp_path: Path) -> None:
+    keys = [
+        (record_name(2, place), record_value(KeyValue(name, b"", 2, 2, 1, lease)))
+        for place, (name, lease) in enumerate(
+            {b"short": 15, b"long": 3600, b"without a lease": 0}.items()
+        )
+    ]
+    leases = [
+        (ttl.to_bytes(8), MESSAGES["Lease"](id=ttl, ttl=ttl).SerializeToString())
+        for ttl in (15, 3600)
+    ]
+    write_snapshot(tmp_path / "s.db", {b"key": keys, b"lease": leases, b"meta": []})
     empty = MagicMock(leases=AsyncMock(), auth=AsyncMock())
+    empty.ranges = Ranges(AsyncMock(**{"unary.return_value": pb.RangeResponse()}))
     began = asyncio.get_running_loop().time() - 20
-    found = await snapshot_comparison.compared(Path("s.db"), empty, began)
+    found = await snapshot_comparison.compared(tmp_path / "s.db", empty, began)
     assert found.differences == (
         "b'long' is missing",
         "b'without a lease' is missing",

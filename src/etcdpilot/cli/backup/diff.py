@@ -65,8 +65,9 @@ async def show_diff(
     async with finder.snapshot(before) as one, second as other:
         with opened_snapshot(one) as older, opened_snapshot(other) as newer:
             found = backup_output.Difference(older, newer, prefix)
-            for line in found.json() if call.wants_json else found.lines():
-                click.echo(line)
+            async for line in found.json() if call.wants_json else found.lines():
+                print(line)  # click.echo would flush each of a million lines
+            sys.stdout.flush()
             return found.any
 
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import base64
 import json
-from collections.abc import Iterator, Sequence
+from collections.abc import AsyncIterator, Iterator, Sequence
 from copy import replace
 from itertools import groupby, islice
 from typing import TYPE_CHECKING, Any
@@ -414,25 +414,26 @@ class Difference:
     def any(self) -> bool:
         return any(self.counts.values()) or bool(self.tables.only_before + self.tables.only_after)
 
-    def lines(self) -> Iterator[str]:
-        for change in self._counted():
+    async def lines(self) -> AsyncIterator[str]:
+        async for change in self._counted():
             if change.kind is not ChangeKind.REWRITTEN:
                 yield f"{SIGNS[change.kind]} {printable(change.key)}{_sizes_of(change)}"
-        yield from (f"- {clean(word)}" for word in self.tables.only_before)
-        yield from (f"+ {clean(word)}" for word in self.tables.only_after)
+        for sign, words in (("-", self.tables.only_before), ("+", self.tables.only_after)):
+            for word in words:
+                yield f"{sign} {clean(word)}"
         yield "    ".join(f"{count} {kind.value}" for kind, count in self.counts.items())
 
-    def json(self) -> Iterator[str]:
+    async def json(self) -> AsyncIterator[str]:
         """One line for each changed key, and a last one with the counts and all other
         differences."""
-        for change in self._counted():
+        async for change in self._counted():
             states = {"before": change.before, "after": change.after}
             yield line({"change": change.kind.value, **_bytes_fields("key", change.key), **states})
         counts = {kind.value: count for kind, count in self.counts.items()}
         yield line({"counts": counts, **fields_of(self.tables, "only_before", "only_after")})
 
-    def _counted(self) -> Iterator[KeyChange]:
-        for change in self.changes:
+    async def _counted(self) -> AsyncIterator[KeyChange]:
+        async for change in self.changes:
             self.counts[change.kind] += 1
             yield change
 

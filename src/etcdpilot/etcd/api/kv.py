@@ -3,11 +3,12 @@
 from __future__ import annotations
 
 from collections.abc import AsyncGenerator, AsyncIterator, Sequence
+from contextlib import aclosing
 from typing import Never
 
 from etcdpilot.etcd import etcd_pb2 as pb
 from etcdpilot.etcd.api import responses
-from etcdpilot.etcd.api.range_pages import LARGEST_PAGE, LARGEST_PAGE_OF_KEYS, Pager, ahead
+from etcdpilot.etcd.api.range_pages import LARGEST_PAGE, LARGEST_PAGE_OF_KEYS, Pager, Ranges
 from etcdpilot.etcd.api.txn import (
     Delete,
     Get,
@@ -20,7 +21,6 @@ from etcdpilot.etcd.api.txn import (
     request_of,
     set_order,
 )
-from etcdpilot.etcd.errors import Unavailable
 from etcdpilot.etcd.keys import HasLeaseId, as_bytes, key_range, lease_id
 from etcdpilot.etcd.other_names import no_argument
 from etcdpilot.etcd.transport.calls import Part
@@ -96,11 +96,7 @@ class Kv(Part):
             max_create_revision=max_create_revision,
         )
         set_order(request, sort_by, descending)
-        return await self._range(request, timeout)
-
-    async def _range(self, request: pb.RangeRequest, timeout: float | None) -> RangeResult:
-        method = RANGE_LOCAL if request.serializable else RANGE
-        return responses.range_result(await self._calls.unary(method, request, timeout))
+        return responses.range_result(await Ranges(self._calls).read(request, timeout))
 
     async def scan(
         self,
@@ -136,35 +132,13 @@ class Kv(Part):
         """As `scan`, but one page at a time. The next one is read while the caller has this."""
         largest = LARGEST_PAGE_OF_KEYS if keys_only else LARGEST_PAGE
         pager = Pager(*key_range(key, not range_end, range_end), largest)
-
-        async def next_page() -> RangeResult:
-            while True:
-                request = pb.RangeRequest(
-                    key=pager.start,
-                    range_end=pager.end,
-                    limit=pager.limit,
-                    revision=revision,
-                    keys_only=keys_only,
-                )
-                try:
-                    return await self._range(request, timeout)
-                except Unavailable as error:  # the member may have to read each key from its disk
-                    is_late = any(each.code == "DEADLINE_EXCEEDED" for each in error.failures)
-                    if not (is_late and pager.shrink()):
-                        raise
-
-        page = await next_page()
-        revision, is_empty = revision or page.header.revision, not page.count
-        while True:
-            pager.turn(page)
-            if pager.is_done:
-                break
-            async with ahead(next_page) as coming:
-                if page.kvs:
-                    yield page.kvs
-                page = await coming()
-        if page.kvs or is_empty:  # an empty range has one empty page
-            yield page.kvs
+        pages = Ranges(self._calls).pages(
+            pager, revision=revision, keys_only=keys_only, timeout=timeout
+        )
+        async with aclosing(pages):
+            async for page in pages:
+                if page.kvs or not pager.keys_read:  # an empty range has one empty page
+                    yield responses.key_values(page.kvs)
 
     async def put(
         self,

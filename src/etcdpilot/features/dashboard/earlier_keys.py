@@ -5,7 +5,7 @@ from __future__ import annotations
 
 import asyncio
 import secrets
-from collections.abc import AsyncIterator, Sequence
+from contextlib import AbstractAsyncContextManager, AsyncExitStack
 from copy import replace
 from datetime import UTC, datetime
 from enum import Enum
@@ -29,16 +29,16 @@ from etcdpilot.model.advice import Command
 from etcdpilot.model.errors import SpecError
 from etcdpilot.model.moments import LATEST, PastMoment
 from etcdpilot.model.units import time_text
+from etcdpilot.observing.probes.served_records import RecordPages, as_records, served_records
 from etcdpilot.workflows.context.backup_stores import keyring_of
 from etcdpilot.workflows.keys.backup_keys import sorted_keys
-from etcdpilot.workflows.keys.undo_writes import plan_undo
+from etcdpilot.workflows.keys.undo_writes import header_for, plan_undo
 
 if TYPE_CHECKING:
     from etcdpilot.backups.keyring import Keyring
     from etcdpilot.backups.plain_snapshot import BackupInput
     from etcdpilot.etcd.client import CoreClient
     from etcdpilot.features.dashboard.clusters import WatchedCluster
-    from etcdpilot.libs.key_value import KeyValue
     from etcdpilot.workflows.keys.undo_writes import UndoPlan
 
 
@@ -86,9 +86,9 @@ class UndoWish(Struct, frozen=True):
 
 
 class EarlierKeys(Struct, frozen=True):
-    """`kvs`: in the order of bytes. `revision`: theirs, unless they are from a backup."""
+    """Holds the keys to go back to. `revision`: theirs, unless they are from a backup."""
 
-    kvs: AsyncIterator[KeyValue]
+    records: RecordPages
     notes: tuple[str, ...]
     revision: int = 0
 
@@ -105,20 +105,21 @@ class UndoOffer(Struct, frozen=True):
 async def offer_for(wish: UndoWish, cluster: WatchedCluster, client: CoreClient) -> UndoOffer:
     if wish.change:
         return await offer_to_take_back(wish, cluster, client)
-    if wish.backup:
-        earlier = await keys_of_backup(wish, cluster)
-    elif wish.revision:
-        earlier = await keys_at_revision(wish.prefix, wish.revision, cluster, client)
-    else:
-        earlier = await keys_at_time(wish, cluster, client)
-    plan = await plan_undo(
-        client,
-        wish.prefix,
-        earlier.kvs,
-        only_missing=wish.only_missing,
-        drop_leases=wish.drop_leases,
-        only_keys=ChosenKeys(wish.prefix, wish.scope),
-    )
+    async with AsyncExitStack() as files:
+        if wish.backup:
+            earlier = await keys_of_backup(wish, cluster, files)
+        elif wish.revision:
+            earlier = await keys_at_revision(wish.prefix, wish.revision, cluster, client, files)
+        else:
+            earlier = await keys_at_time(wish, cluster, client, files)
+        plan = await plan_undo(
+            client,
+            wish.prefix,
+            earlier.records,
+            only_missing=wish.only_missing,
+            drop_leases=wish.drop_leases,
+            only_keys=ChosenKeys(wish.prefix, wish.scope),
+        )
     if wish.scope is not KeyScope.BELOW:
         return UndoOffer(plan, earlier.notes, None)
     command = Command("kv undo {}", wish.prefix)
@@ -135,7 +136,7 @@ async def offer_to_take_back(
     """Offer to take back the writes of one undo, and none of another client."""
     path = cluster.connected().state.root / FOLDER / Path(wish.change).name
     saved, successors = await asyncio.to_thread(read_with_successors, path, keyring_for(cluster))
-    earlier = one_by_one([kv for _, kv in sorted(saved.items()) if kv is not None])
+    earlier = as_records(kv for _, kv in sorted(saved.items()) if kv is not None)
     plan = await plan_undo(
         client,
         wish.prefix,
@@ -171,29 +172,29 @@ def keyring_for(cluster: WatchedCluster) -> Keyring:
     return keyring_of(context.wanted, context.state.root)
 
 
-async def keys_of_backup(wish: UndoWish, cluster: WatchedCluster) -> EarlierKeys:
-    async with snapshot_named(wish.backup, cluster.store(), cluster.name) as snapshot:
-        kvs = await asyncio.to_thread(keys_in, snapshot, wish.prefix)
+async def keys_of_backup(
+    wish: UndoWish, cluster: WatchedCluster, files: AsyncExitStack
+) -> EarlierKeys:
+    named = snapshot_named(wish.backup, cluster.store(), cluster.name)
+    snapshot, records = await records_of(named, wish.prefix, files)
     taken = f", taken at {time_text(snapshot.manifest.taken_at)}" if snapshot.manifest else ""
-    return EarlierKeys(
-        one_by_one(kvs), (f"From the backup {snapshot.name}{taken}.", *snapshot.notes)
-    )
+    return EarlierKeys(records, (f"From the backup {snapshot.name}{taken}.", *snapshot.notes))
 
 
 async def keys_at_revision(
-    prefix: bytes, revision: int, cluster: WatchedCluster, client: CoreClient
+    prefix: bytes, revision: int, cluster: WatchedCluster, client: CoreClient, files: AsyncExitStack
 ) -> EarlierKeys:
     """From etcd, or from the recorded changes if it has compacted this revision."""
     from etcdpilot.backups.stream.recorded_moments import NotRecorded
 
-    present = (await client.kv.range(prefix, prefix=True, count_only=True)).header.revision
+    present = (await header_for(client, prefix)).revision
     if revision > present:
         raise SpecError(f"There is no revision {revision:,} yet: the cluster is at {present:,}.")
     try:
         await client.kv.range(b"\0", revision=revision, count_only=True)
     except Compacted:
         try:
-            return await recorded_keys(prefix, PastMoment(revision=revision), cluster)
+            return await recorded_keys(prefix, PastMoment(revision=revision), cluster, files)
         except NotRecorded as error:
             raise SpecError(
                 f"etcd has compacted revision {revision}.",
@@ -201,10 +202,12 @@ async def keys_at_revision(
                 remedy="Choose a backup, or a later moment.",
             ) from None
     note = f"From etcd's own history, at revision {revision:,}."
-    return EarlierKeys(client.kv.scan(prefix, revision=revision), (note,), revision)
+    return EarlierKeys(served_records(client, prefix, revision), (note,), revision)
 
 
-async def keys_at_time(wish: UndoWish, cluster: WatchedCluster, client: CoreClient) -> EarlierKeys:
+async def keys_at_time(
+    wish: UndoWish, cluster: WatchedCluster, client: CoreClient, files: AsyncExitStack
+) -> EarlierKeys:
     """etcd knows no times. The recorded changes do, and less exactly the dashboard's history."""
     from etcdpilot.backups.stream.recorded_moments import NotRecorded
 
@@ -212,37 +215,36 @@ async def keys_at_time(wish: UndoWish, cluster: WatchedCluster, client: CoreClie
     if time is not None and time > datetime.now(UTC):
         raise SpecError(f"{time_text(time)} is in the future.")
     try:
-        return await recorded_keys(wish.prefix, PastMoment(time), cluster)
+        return await recorded_keys(wish.prefix, PastMoment(time), cluster, files)
     except NotRecorded:
         history = cluster.writer.history
         seen = await asyncio.to_thread(history.revision_before, time.timestamp()) if time else None
         if seen is None:
             raise
-    found = await keys_at_revision(wish.prefix, seen[1], cluster, client)
+    found = await keys_at_revision(wish.prefix, seen[1], cluster, client, files)
     note = f"The dashboard saw this revision last before {time_text(local(seen[0]), local=True)}."
-    return EarlierKeys(found.kvs, (*found.notes, note), found.revision)
+    return EarlierKeys(found.records, (*found.notes, note), found.revision)
 
 
-async def recorded_keys(prefix: bytes, moment: PastMoment, cluster: WatchedCluster) -> EarlierKeys:
+async def recorded_keys(
+    prefix: bytes, moment: PastMoment, cluster: WatchedCluster, files: AsyncExitStack
+) -> EarlierKeys:
     from etcdpilot.backups.stream.point_in_time import rebuilt
     from etcdpilot.backups.stream.recorded_moments import locate
     from etcdpilot.workflows.context.recorded_changes import chains_in
 
     chains = chains_in(cluster.store(), cluster.name, cluster.root)
     located = await locate(chains, moment)
-    async with rebuilt(chains, located) as snapshot:
-        kvs = await asyncio.to_thread(keys_in, snapshot, prefix)
+    snapshot, records = await records_of(rebuilt(chains, located), prefix, files)
     note = f"From the recorded changes, at revision {located.revision:,}."
-    return EarlierKeys(one_by_one(kvs), (note, *snapshot.notes), located.revision)
+    return EarlierKeys(records, (note, *snapshot.notes), located.revision)
 
 
-def keys_in(snapshot: BackupInput, prefix: bytes) -> list[KeyValue]:
-    with opened_snapshot(snapshot) as database, sorted_keys(database, prefix) as found:
-        return list(found)
-
-
-async def one_by_one(kvs: Sequence[KeyValue]) -> AsyncIterator[KeyValue]:
-    for number, kv in enumerate(kvs):
-        if number % 2000 == 0:
-            await asyncio.sleep(0)  # other pages are served meanwhile
-        yield kv
+async def records_of(
+    snapshot: AbstractAsyncContextManager[BackupInput], prefix: bytes, files: AsyncExitStack
+) -> tuple[BackupInput, RecordPages]:
+    """Open a snapshot for as long as `files` is open, and return it with its keys."""
+    opened = await files.enter_async_context(snapshot)
+    database = files.enter_context(opened_snapshot(opened))
+    keys = await files.enter_async_context(sorted_keys(database, prefix))
+    return opened, keys.pages()

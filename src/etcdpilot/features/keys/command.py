@@ -7,7 +7,6 @@ import os
 import sys
 from contextlib import AbstractAsyncContextManager
 from datetime import UTC, datetime
-from itertools import islice
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
@@ -108,21 +107,17 @@ async def show_keys(
     """With a `value_end`, print only the values, each followed by it."""
     from etcdpilot.features.keys import views
 
-    count = 0
+    count, shown = 0, {"secrets": secrets, "keys_only": wanted.keys_only}
     async with reading as found:
-        documents = []
-        async for kv in found.kvs:
-            count += 1
+        documents: list[dict[str, Any]] = []
+        async for page in found.pages:
+            count += len(page)
             if value_end is not None:
-                sys.stdout.buffer.write(kv.value + value_end)
+                sys.stdout.buffer.writelines(kv.value + value_end for kv in page)
             elif call.wants_json:
-                documents.append(
-                    views.key_document(kv, secrets=secrets, keys_only=wanted.keys_only)
-                )
-            else:
-                click.echo(
-                    "\n".join(views.key_lines(kv, secrets=secrets, keys_only=wanted.keys_only))
-                )
+                documents += (views.key_document(kv, **shown) for kv in page)
+            elif page:
+                click.echo("\n".join(line for kv in page for line in views.key_lines(kv, **shown)))
     if value_end is not None:
         sys.stdout.buffer.flush()
     elif call.wants_json:
@@ -249,9 +244,8 @@ def ls(where: KeyCluster, names: tuple[str, ...], depth: int, sizes: bool) -> No
     if where.call.wants_json:
         click.echo(document.dump(views.tree_document(root, prefix)))
     else:
-        lines = views.tree_lines(root, prefix)
-        while some := list(islice(lines, 1000)):
-            click.echo("\n".join(some))
+        for block in views.tree_blocks(root, prefix):
+            click.echo(block)
 
 
 async def show_sizes(where: KeyCluster) -> None:

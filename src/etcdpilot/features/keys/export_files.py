@@ -20,6 +20,7 @@ from etcdpilot.model.inputs import EXPORT_LINE
 from etcdpilot.model.units import plural
 
 AT_ONCE = 256
+COMPARED_AT_ONCE = 32  # keys, of up to megabytes each
 NOT_IMPORTED = "No key was imported."
 
 
@@ -165,9 +166,9 @@ def is_export(word: str) -> bool:
     return False
 
 
-async def pairs_of(source: str) -> AsyncIterator[tuple[bytes, bytes]]:
-    """Keys without the prefix that was exported, and their values, in the order of bytes."""
-    prefix, last = b"", b""
+async def pairs_of(source: str) -> AsyncIterator[list[tuple[bytes, bytes]]]:
+    """Sorted pages of keys without the prefix that was exported, and their values."""
+    prefix, last, page = b"", b"", []
     with opened(source) as given, _seekable(given, source) as file:
         start = file.tell()
         _require_one_export(file, source)
@@ -181,7 +182,11 @@ async def pairs_of(source: str) -> AsyncIterator[tuple[bytes, bytes]]:
                         f"The keys in {source} are not sorted: {line.key!r} follows {last!r}."
                     )
                 last = line.key
-                yield line.key.removeprefix(prefix), line.value
+                page.append((line.key.removeprefix(prefix), line.value))
+                if len(page) == COMPARED_AT_ONCE:
+                    yield page
+                    page = []
+        yield page
 
 
 @contextmanager

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager, suppress
 from copy import replace
-from itertools import islice, pairwise
+from itertools import pairwise
 from typing import TYPE_CHECKING
 
 import click
@@ -23,8 +23,8 @@ from etcdpilot.features.keys.queries import (
     CompactedGap,
     KeyPage,
     KeySelection,
-    each_of,
     keys_in_etcd,
+    one_page,
 )
 from etcdpilot.libs.snapshot.cluster_identity import is_of_cluster
 from etcdpilot.libs.snapshot.mvcc import read_revisions
@@ -35,11 +35,15 @@ from etcdpilot.model.etcd.answers import Header, WatchEvent
 from etcdpilot.model.moments import PastMoment
 from etcdpilot.model.reports.kept_copies import is_kept_name
 from etcdpilot.observing.keys.key_history import oldest_revision
-from etcdpilot.workflows.keys.backup_keys import SortedKeys, sorted_keys
+from etcdpilot.observing.probes.served_records import RecordPages, served_records
+from etcdpilot.workflows.keys.backup_keys import decoded_pages, sorted_keys
+from etcdpilot.workflows.keys.undo_writes import header_for
 
 if TYPE_CHECKING:
     from etcdpilot.etcd.client import CoreClient
+    from etcdpilot.libs.key_value import KeyValue
     from etcdpilot.libs.snapshot.bbolt import BoltFile
+    from etcdpilot.libs.snapshot.key_table import KeyTable
 
 USE_REVISION = Remedy(
     "Until it is compacted, etcd itself has the history, by revision and without times. Use "
@@ -67,7 +71,7 @@ class PastState(Struct, frozen=True):
     async def limit_to_cluster(self, client: CoreClient, key: bytes) -> None:
         """Make `latest` and moments mean those of the cluster that answers."""
         if self.moment is not None or self.backup == "latest":
-            header = (await client.kv.range(key or b"\0", count_only=True)).header
+            header = await header_for(client, key)
             request_running_cluster(self.where.finder.keyring().state, header.cluster_id)
 
     @asynccontextmanager
@@ -117,22 +121,37 @@ async def is_only_recorded(where: KeyCluster, revision: int) -> bool:
 
 
 @asynccontextmanager
-async def keys_then(
-    past: PastState, wanted: KeySelection, cluster_id: int = 0
-) -> AsyncIterator[KeyPage]:
-    """From etcd if it still has `wanted.revision`. A backup is read at that revision.
-
-    With a `cluster_id`, warn of a backup that another cluster has made.
-    """
+async def keys_then(past: PastState, wanted: KeySelection) -> AsyncIterator[KeyPage]:
+    """From etcd if it still has `wanted.revision`. A backup is read at that revision."""
     if offline := await past.outside_etcd(wanted.revision):
-        async with offline.database() as database:
-            if cluster_id and past.backup:
-                warn_if_foreign(past.backup, database, cluster_id)
-            with sorted_keys(database, wanted.key, wanted.revision) as keys:
-                yield page_of(keys, wanted, read_revisions(database).current)
+        async with (
+            offline.database() as database,
+            sorted_keys(database, wanted.key, wanted.revision) as keys,
+        ):
+            header = Header(0, 0, wanted.revision or read_revisions(database).current, 0)
+            yield await page_of(keys, wanted, header)
     else:
         async with keys_in_etcd(past.where, wanted) as found:
             yield found
+
+
+@asynccontextmanager
+async def records_then(
+    past: PastState, client: CoreClient, prefix: bytes, revision: int
+) -> AsyncIterator[tuple[RecordPages, int]]:
+    """Provide the keys that `keys_then` would, as records, and their revision.
+
+    Warn of a backup that another cluster has made than that of `client`.
+    """
+    offline = await past.outside_etcd(revision)
+    if offline is None:
+        yield served_records(client, prefix, revision), revision
+        return
+    async with offline.database() as database:
+        if past.backup:
+            warn_if_foreign(past.backup, database, (await header_for(client, prefix)).cluster_id)
+        async with sorted_keys(database, prefix, revision) as keys:
+            yield keys.pages(), revision or read_revisions(database).current
 
 
 def warn_if_foreign(name: str, database: BoltFile, cluster_id: int) -> None:
@@ -143,10 +162,19 @@ def warn_if_foreign(name: str, database: BoltFile, cluster_id: int) -> None:
         warn(f"{name} is of another cluster, or from before a restore. Its members: {members}")
 
 
-def page_of(below: SortedKeys, wanted: KeySelection, newest: int) -> KeyPage:
-    found = below if wanted.prefix else [x for x in islice(below, 1) if x.key == wanted.key]
-    header = Header(0, 0, wanted.revision or newest, 0)
-    return KeyPage(header, len(found), each_of(islice(found, wanted.limit or None)))
+async def page_of(below: KeyTable, wanted: KeySelection, header: Header) -> KeyPage:
+    """Select from the keys that begin with the wanted one."""
+    pages = decoded_pages(below)
+    if not wanted.prefix:
+        found = tuple(kv for kv in (await anext(pages))[:1] if kv.key == wanted.key)
+        return KeyPage(header, len(found), one_page(found))
+
+    async def limited(left: int) -> AsyncIterator[tuple[KeyValue, ...]]:
+        while left > 0 and (page := await anext(pages, ())):
+            yield page[:left]
+            left -= len(page)
+
+    return KeyPage(header, len(below), limited(wanted.limit) if wanted.limit else pages)
 
 
 async def with_recorded(

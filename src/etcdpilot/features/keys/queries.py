@@ -3,15 +3,16 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import AsyncIterator, Callable, Iterable
+from collections.abc import AsyncIterator, Callable
 from contextlib import asynccontextmanager, suppress
 from itertools import batched
 from typing import TYPE_CHECKING
 
 from msgspec import Struct
 
-from etcdpilot.etcd.api.range_pages import FIRST_PAGE
+from etcdpilot.etcd.api.range_pages import FIRST_PAGE, Pager
 from etcdpilot.etcd.errors import Compacted
+from etcdpilot.etcd.keys import key_range
 from etcdpilot.libs.key_value import KeyValue
 from etcdpilot.model.etcd.answers import Header, WatchEvent
 from etcdpilot.model.reports.progress import DownloadProgress, report
@@ -41,7 +42,7 @@ class KeyPage(Struct, frozen=True):
 
     header: Header
     count: int
-    kvs: AsyncIterator[KeyValue]
+    pages: AsyncIterator[tuple[KeyValue, ...]]
 
 
 class CompactedGap(Struct, frozen=True):
@@ -62,7 +63,7 @@ async def get(client: CoreClient, wanted: KeySelection) -> KeyPage:
             limit=wanted.limit,
             keys_only=wanted.keys_only,
         )
-        return KeyPage(answer.header, answer.count, each_of(answer.kvs))
+        return KeyPage(answer.header, answer.count, one_page(answer.kvs))
     answer = await client.kv.range(
         wanted.key, prefix=True, revision=wanted.revision, count_only=True
     )
@@ -70,7 +71,7 @@ async def get(client: CoreClient, wanted: KeySelection) -> KeyPage:
     return KeyPage(
         answer.header,
         answer.count,
-        client.kv.scan(wanted.key, revision=at, keys_only=wanted.keys_only),
+        client.kv.pages(wanted.key, revision=at, keys_only=wanted.keys_only),
     )
 
 
@@ -80,14 +81,13 @@ async def keys_in_etcd(where: KeyCluster, wanted: KeySelection) -> AsyncIterator
         yield await get(client, wanted)
 
 
-async def each_of[Item](items: Iterable[Item]) -> AsyncIterator[Item]:
-    for item in items:
-        yield item
+async def one_page(kvs: tuple[KeyValue, ...]) -> AsyncIterator[tuple[KeyValue, ...]]:
+    yield kvs
 
 
 async def tree(client: CoreClient, prefix: bytes, depth: int) -> Branch:
     """Counts and sizes below a prefix, `depth` parts deep."""
-    from etcdpilot.features.keys.key_size_tree import Branch, parts_of
+    from etcdpilot.features.keys.key_size_tree import Branch
     from etcdpilot.observing.probes import snapshot_keys
 
     first = await client.kv.range(prefix, prefix=True, limit=FIRST_PAGE)
@@ -99,13 +99,15 @@ async def tree(client: CoreClient, prefix: bytes, depth: int) -> Branch:
                 root = Branch()
                 sent = client.maintenance.snapshot()
                 sizes = snapshot_keys.measured_keys(sent, prefix, revision, first, size_of, what)
-                async for key, size in sizes:
-                    root.add(parts_of(key, prefix, depth), size)
+                async for keys, measured in sizes:
+                    root.add_keys(keys, measured, prefix, depth)
                 return root
         root = Branch()
-        async for page in client.kv.pages(prefix) if first.more else each_of((first.kvs,)):
-            for kv in page:
-                root.add(parts_of(kv.key, prefix, depth), size_of(kv))
+        async for page in client.ranges.pages(Pager(*key_range(prefix, True, b""))):
+            kvs = page.kvs[:]
+            keys = [kv.key for kv in kvs]
+            lengths = [len(key) + len(kv.value) for key, kv in zip(keys, kvs, strict=True)]
+            root.add_keys(keys, lengths, prefix, depth)
             if first.more and root.keys:
                 report(DownloadProgress(what, root.size, root.size * first.count // root.keys))
         return root
@@ -113,7 +115,7 @@ async def tree(client: CoreClient, prefix: bytes, depth: int) -> Branch:
         report(None)
 
 
-def size_of(kv: KeyValue | pb.KeyValue) -> int:
+def size_of(kv: pb.KeyValue) -> int:
     return len(kv.key) + len(kv.value)
 
 
@@ -165,7 +167,9 @@ async def export(client: CoreClient, prefix: bytes, revision: int = 0) -> AsyncI
     yield End(keys)
 
 
-async def pairs_below(client: CoreClient, prefix: bytes) -> AsyncIterator[tuple[bytes, bytes]]:
-    """Keys without the prefix, and their values, in the order of bytes."""
-    async for kv in client.kv.scan(prefix):
-        yield kv.key[len(prefix) :], kv.value
+async def pairs_below(
+    client: CoreClient, prefix: bytes
+) -> AsyncIterator[list[tuple[bytes, bytes]]]:
+    """Pages of keys without the prefix, and their values, in the order of bytes."""
+    async for page in client.ranges.pages(Pager(*key_range(prefix, True, b""))):
+        yield [(kv.key.removeprefix(prefix), kv.value) for kv in page.kvs]

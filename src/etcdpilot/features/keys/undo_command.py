@@ -183,8 +183,7 @@ async def planned(
 ) -> tuple[UndoPlan, int]:
     """Return the plan, and the revision to which it goes back if that is known."""
     from etcdpilot.backups.replaced_keys import ENDING
-    from etcdpilot.features.keys.past import keys_then
-    from etcdpilot.features.keys.queries import KeySelection
+    from etcdpilot.features.keys.past import records_then
     from etcdpilot.features.keys.undo_copies import plan_way_back
     from etcdpilot.workflows.keys.undo_writes import plan_undo
 
@@ -193,10 +192,8 @@ async def planned(
             raise SpecError(f"{past.backup} has no revisions.", remedy="Leave out --revision.")
         return await plan_way_back(Path(past.backup), prefix, past.where, client, options), 0
     await past.limit_to_cluster(client, prefix)
-    cluster_id = (await client.kv.range(prefix, prefix=True, count_only=True)).header.cluster_id
-    async with keys_then(past, KeySelection(prefix, True, revision), cluster_id) as earlier:
-        plan = await plan_undo(client, prefix, earlier.kvs, only_keys=None, **options)
-        return plan, earlier.header.revision
+    async with records_then(past, client, prefix, revision) as (earlier, reached):
+        return await plan_undo(client, prefix, earlier, only_keys=None, **options), reached
 
 
 def plan_lines(plan: UndoPlan, most: int | None) -> list[str]:

@@ -12,13 +12,13 @@ from etcdpilot.console.advice import warn
 from etcdpilot.etcd.client import CoreClient
 from etcdpilot.features.keys.arguments import KeyCluster
 from etcdpilot.features.keys.past import has_cluster_file
-from etcdpilot.features.keys.queries import each_of
 from etcdpilot.libs.identifiers import as_hex
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.code_names import WOULD_LOSE_WRITES
 from etcdpilot.model.errors import EtcdpilotError, Refused
+from etcdpilot.observing.probes.served_records import as_records
 from etcdpilot.state.directory import root_without_file
-from etcdpilot.workflows.keys.undo_writes import UndoPlan, plan_undo
+from etcdpilot.workflows.keys.undo_writes import UndoPlan, header_for, plan_undo
 
 NOT_SAVED = "The present keys cannot be saved, so the way back ends with etcd's next compaction."
 
@@ -32,7 +32,7 @@ async def keep_replaced(
     plan: UndoPlan, where: KeyCluster, client: CoreClient, all_the_same: Command | None
 ) -> Path | None:
     """Save the present keys of a plan, as `save_replaced` does."""
-    header = (await client.kv.range(plan.prefix, prefix=True, count_only=True)).header
+    header = await header_for(client, plan.prefix)
     with collecting_replaced() as replaced:
         for reversal in plan.reversals:
             replaced.add(reversal.key, reversal.now)
@@ -79,5 +79,5 @@ async def plan_way_back(
     """Plan to give the keys in such a file their saved values. No other key changes."""
     saved = read_replaced(path, keyring_for(where))
     below = (saved[key] for key in sorted(saved) if key.startswith(prefix))
-    earlier = each_of(tuple(each for each in below if each is not None))
+    earlier = as_records(each for each in below if each is not None)
     return await plan_undo(client, prefix, earlier, only_keys=saved, **options)

@@ -8,7 +8,7 @@ import sys
 import time
 from collections.abc import Iterator
 from functools import lru_cache
-from itertools import islice
+from itertools import batched, chain, islice
 from typing import TYPE_CHECKING, Any
 
 import click
@@ -29,6 +29,7 @@ if TYPE_CHECKING:
     from etcdpilot.workflows.keys.writes import Imported
 
 LONGEST_LINE = 160
+BLOCK_ROWS = 500
 SIGNS = {"added": "+", "removed": "-", "changed": "~"}
 
 
@@ -116,23 +117,31 @@ def event_document(event: WatchEvent | CompactedGap, *, secrets: bool) -> dict[s
     return document
 
 
-def tree_lines(root: Branch, name: bytes) -> Iterator[str]:
-    """The rows are made twice, first for their widths, because a million of them need much
-    memory."""
+def tree_blocks(root: Branch, name: bytes) -> Iterator[str]:
+    """Yield the listing in blocks of lines.
 
-    def rows() -> Iterator[tuple[str, str, str]]:
-        yield printable(name) or "(all)", *cells(root.keys, root.size)
-        yield from _rows(root, 1)
-
-    lengths = {(len(path), len(keys), len(amount)) for path, keys, amount in rows()}
-    _, of_keys, of_amount = (max(column) for column in zip(*lengths, strict=True))
+    The widths are known only after the last row. Until then the paths of a block wait as one text,
+    because a million rows need much memory.
+    """
+    head = printable(name) or "(all)", cells(root.keys, root.size)
+    blocks, lengths, all_cells = [], set[int](), set[tuple[str, str]]()
+    for block in batched(chain([head], _rows(root, "  ")), BLOCK_ROWS, strict=False):
+        paths, numbers = zip(*block, strict=True)
+        lengths.update(map(len, paths))
+        all_cells.update(numbers)
+        blocks.append(("\n".join(paths), numbers))
+    of_keys, of_amount = (max(map(len, column)) for column in zip(*all_cells, strict=True))
     room = terminal_width() - of_keys - of_amount - 4 if sys.stdout.isatty() else sys.maxsize
-    of_paths = max((length for length, *_ in lengths if length <= room), default=0)
-    for path, keys, amount in rows():
-        if len(path) > of_paths:  # one long key must not widen all rows
-            yield path
-            path = ""
-        yield f"{path.ljust(of_paths)}  {keys.rjust(of_keys)}  {amount.rjust(of_amount)}"
+    width = max((length for length in lengths if length <= room), default=0)
+    ends = {each: f"  {each[0]:>{of_keys}}  {each[1]:>{of_amount}}" for each in all_cells}
+    for text, numbers in blocks:
+        lines = []
+        for path, each in zip(text.split("\n"), numbers, strict=True):
+            if len(path) > width:  # one long key must not widen all rows
+                lines.append(path)
+                path = ""
+            lines.append(path.ljust(width) + ends[each])
+        yield "\n".join(lines)
 
 
 @lru_cache(4096)
@@ -140,16 +149,15 @@ def cells(keys: int, amount: int) -> tuple[str, str]:
     return plural(keys, "key"), size(amount)
 
 
-def _rows(branch: Branch, level: int) -> Iterator[tuple[str, str, str]]:
-    for part, first in branch.below():
-        name, below = part, first
+def _rows(branch: Branch, indent: str) -> Iterator[tuple[str, tuple[str, str]]]:
+    for name, below in branch.below():
         # A street without a crossing is one line.
         while not below.own and len(next_ones := list(islice(below.below(), 2))) == 1:
             ((more, below),) = next_ones
             name += more
-        yield "  " * level + printable(name), *cells(below.keys, below.size)
-        if below.keys > below.own:
-            yield from _rows(below, level + 1)
+        yield indent + printable(name), cells(below.keys, below.size)
+        if not below.is_last:
+            yield from _rows(below, indent + "  ")
 
 
 def tree_document(branch: Branch, name: bytes) -> dict[str, Any]:

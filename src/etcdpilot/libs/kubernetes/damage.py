@@ -13,7 +13,7 @@ from msgspec import Struct
 
 from etcdpilot.libs.key_value import KeyValue
 from etcdpilot.libs.kubernetes.field_schema import known_kinds
-from etcdpilot.libs.kubernetes.stored import KubernetesObject, read_stored
+from etcdpilot.libs.kubernetes.stored import KubernetesObject, may_be_object, read_stored
 
 MOST = 200  # keys that are kept; the others are only counted
 API_VERSION = re.compile(r"([a-z0-9.-]+/)?v\d+((alpha|beta)\d+)?")
@@ -61,21 +61,27 @@ class DamageSearch:
     def __init__(self) -> None:
         self._certain, self._suspected = DamagedObjects(), DamagedObjects()
         self._root, self._is_of_kubernetes = b"", False
+        self._other_folder = b""  # of the last key, if Kubernetes keeps no objects in such a folder
 
     def add(self, kv: KeyValue) -> None:
+        is_elsewhere = self._other_folder and kv.key.startswith(self._other_folder)
+        if is_elsewhere and not may_be_object(kv.value):
+            return
         root, folder = _place_of(kv.key)
         if root != self._root:
             self._certain, self._suspected = self.found(), DamagedObjects()
             self._root, self._is_of_kubernetes = root, False
         read = read_stored(kv.value)
         kinds = _kinds_by_folder().get(folder, ())
+        # The folder of a custom resource is its API group, which has a dot.
+        holds_objects = bool(kinds) or b"." in folder
+        self._other_folder = root + folder + b"/" if folder and not holds_objects else b""
         if read is not None and kinds and (read.kind in kinds or read.stored_as == "encrypted"):
             self._is_of_kubernetes = True
         why = _fault(kv, read)
         if why and read is not None and read.body is None:
             self._certain.add(kv, why)
-        # The folder of a custom resource is its API group, which has a dot.
-        elif why and (read is not None or kinds or b"." in folder):
+        elif why and (read is not None or holds_objects):
             self._suspected.add(kv, why)
 
     def found(self) -> DamagedObjects:

@@ -48,6 +48,11 @@ class KubernetesObject(Struct, frozen=True):
     note: str = ""
 
 
+def may_be_object(value: bytes) -> bool:
+    """Tell quickly whether `read_stored` may find something."""
+    return value.startswith((MAGIC, ENCRYPTED, SELF_DESCRIBED)) or b'"apiVersion"' in value
+
+
 def read_stored(value: bytes) -> KubernetesObject | None:
     """None if the API server did not write the value."""
     if value.startswith(MAGIC):

@@ -17,7 +17,7 @@ import stat
 import struct
 import sys
 from array import array
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from itertools import accumulate, chain, takewhile
 from operator import add
 from pathlib import Path
@@ -69,11 +69,14 @@ class Meta(Struct, frozen=True):
 class Leaf:
     """The items of one leaf page, in key order."""
 
-    __slots__ = ("_base", "_end", "_words", "count", "data")
+    __slots__ = ("_base", "_end", "_words", "count", "data", "offset")
 
-    def __init__(self, data: bytes, base: int, count: int, where: str) -> None:
-        """`base` is where the elements start in `data`; Corrupt when an element points outside."""
-        self.data, self._base, self.count = data, base, count
+    def __init__(self, data: bytes, base: int, count: int, where: str, offset: int = 0) -> None:
+        """`base` is where the elements start in `data`, and `offset` where that is in the file.
+
+        Corrupt when an element points outside.
+        """
+        self.data, self._base, self.count, self.offset = data, base, count, offset
         self._words = words = _words(data, base, 4 * count, where)
         self._end: int | None = (
             base  # where the run of keys and values ends; None if they are no run
@@ -140,6 +143,7 @@ class Bucket(Struct, frozen=True):
     name: bytes
     root: int
     inline: bytes
+    offset: int = 0  # of `inline` in the file
 
 
 class BoltFile:
@@ -181,9 +185,10 @@ class BoltFile:
         """Every bucket of the newest state, in the order of its names."""
         found = []
         for leaf in self._walk(self.meta.root, b"", self._unseen(), 0):
-            for flag, (key, value) in zip(leaf.flags, leaf.items(), strict=True):
+            for flag, (start, middle, end) in zip(leaf.flags, leaf.places(), strict=True):
                 if flag & BUCKET_FLAG:
-                    found.append(bucket_of(key, value))
+                    name, value = leaf.data[start:middle], leaf.data[middle:end]
+                    found.append(bucket_of(name, value, leaf.offset + middle))
         return tuple(found)
 
     def bucket(self, name: bytes) -> Bucket | None:
@@ -221,6 +226,14 @@ class BoltFile:
         """Read one page with its overflow. Return its bytes, flags and count of elements."""
         return self._page(number, self._unseen())
 
+    def read_all(self, places: Sequence[tuple[int, int]]) -> list[bytes]:
+        """Read these sizes at these offsets, which must be inside leaves that were read before."""
+        descriptor = self._descriptor
+        pieces = [os.pread(descriptor, size, offset) for size, offset in places]
+        if sum(map(len, pieces)) != sum(size for size, _ in places):
+            raise TooShort("the file has become shorter while it was read")
+        return pieces
+
     def _unseen(self) -> bytearray:
         """A bit for each page that was read. A page that is reached twice is an error: a damaged
         branch could cause an endless loop."""
@@ -257,7 +270,7 @@ class BoltFile:
     def _leaf(self, number: int, data: bytes, flags: int, count: int) -> Leaf:
         if flags != LEAF:
             raise Corrupt(f"page {number} is neither branch nor leaf but {flags:#x}")
-        return Leaf(data, 16, count, f"page {number}")
+        return Leaf(data, 16, count, f"page {number}", number * self.meta.page_size)
 
     def _page(self, number: int, seen: bytearray) -> tuple[bytes, int, int]:
         """The bytes of a page with its overflow, its flags and its count of elements."""
@@ -335,11 +348,11 @@ def _size_of_file(descriptor: int) -> int:
     return status.st_size
 
 
-def bucket_of(name: bytes, value: bytes) -> Bucket:
+def bucket_of(name: bytes, value: bytes, offset: int = 0) -> Bucket:
     if len(value) < BUCKET.size:
         raise Corrupt(f"the bucket {name!r} has no header")
     root, _ = BUCKET.unpack_from(value)
-    return Bucket(name, root, value)
+    return Bucket(name, root, value, offset)
 
 
 def inline_leaf(bucket: Bucket) -> Leaf:
@@ -349,7 +362,7 @@ def inline_leaf(bucket: Bucket) -> Leaf:
     _, flags, count, _ = PAGE.unpack_from(bucket.inline, BUCKET.size)
     if flags != LEAF:
         raise Corrupt(f"{where} is not a leaf")
-    return Leaf(bucket.inline, BUCKET.size + PAGE.size, count, where)
+    return Leaf(bucket.inline, BUCKET.size + PAGE.size, count, where, bucket.offset)
 
 
 def _children(data: bytes, count: int, start: bytes, number: int, depth: int = 0) -> list[int]:

@@ -1,89 +1,103 @@
-"""Sorts and compares the live keys of snapshots, in little memory.
+"""Sorts the live keys of a snapshot, in little memory.
 
-SQLite does the work, in a file without a name if the keys exceed its cache. Large records stay in
-their snapshot, and are looked up when it is their turn.
+SQLite does the work, in a file without a name if the keys exceed its cache. The records stay in
+the snapshot, and are read when it is their turn. So no value reaches that file.
 """
 
 from __future__ import annotations
 
 __lazy_modules__ = ["sqlite3"]  # some Pythons lack it, and can still read keys from etcd
 
+import asyncio
 import errno
 import sqlite3
 import tempfile
-from collections.abc import Iterator
-from contextlib import closing, contextmanager
+from collections.abc import AsyncIterator, Callable, Iterator
+from contextlib import asynccontextmanager, closing
 
-from etcdpilot.libs.key_value import KeyValue
 from etcdpilot.libs.snapshot.bbolt import BoltFile
-from etcdpilot.libs.snapshot.mvcc import read_revisions, record_named, records
-from etcdpilot.libs.snapshot.records import is_tombstone, key_of, key_value
+from etcdpilot.libs.snapshot.mvcc import key_leaves, read_revisions
+from etcdpilot.libs.snapshot.records import TOMBSTONE_SIZE, key_of, name_after
 
-LARGE_RECORD = 2048
-# A key has the name and the content of its newest record in each snapshot. A deletion has neither.
-SCHEMA = """PRAGMA journal_mode = OFF; PRAGMA cache_size = -24000;
-CREATE TABLE newest (key PRIMARY KEY, name0, record0, name1, record1) WITHOUT ROWID"""
-NOTE = """INSERT INTO newest (key, name{0}, record{0}) VALUES (?1, ?2, ?3)
-ON CONFLICT (key) DO UPDATE SET name{0} = ?2, record{0} = ?3"""
-LIVE = "SELECT name0, record0 FROM newest WHERE name0 NOTNULL ORDER BY key"
-MAY_DIFFER = """SELECT * FROM newest
-WHERE (name0 NOTNULL OR name1 NOTNULL) AND (record0 IS NOT record1 OR record0 ISNULL) ORDER BY key"""
+PAGE_RECORDS, PAGE_BYTES = 5000, 2 << 20
+# A key has the place of its newest record. That of a deletion has the size 0.
+SCHEMA = """PRAGMA journal_mode = OFF; PRAGMA cache_size = -40000;
+CREATE TABLE newest (key PRIMARY KEY, size, offset) WITHOUT ROWID"""
 
-type Row = tuple[bytes, bytes | None, bytes | None]
+type Place = tuple[int, int]  # the size of a record, and its offset in the file
+type NoteProgress = Callable[[int, int], None]  # gets the records that were read, and their bytes
 
 
 class KeyTable:
-    """Holds the keys of one or two snapshots, which must stay open.
+    """Holds the live keys of one revision of a snapshot, which must stay open."""
 
-    Its length and its items are the live keys of the first.
-    """
-
-    def __init__(self, table: sqlite3.Connection, databases: tuple[BoltFile, ...]) -> None:
-        self._table, self._databases = table, databases
+    def __init__(self, table: sqlite3.Connection, database: BoltFile) -> None:
+        self._table, self._database = table, database
 
     def __len__(self) -> int:
-        (count,) = self._table.execute("SELECT count(name0) FROM newest").fetchone()
+        (count,) = self._table.execute("SELECT count(*) FROM newest WHERE size").fetchone()
         return int(count)
 
-    def __iter__(self) -> Iterator[KeyValue]:
-        for name, record in self._table.execute(LIVE):
-            yield self._read(0, name, record)
-
-    def unequal(self) -> Iterator[tuple[bytes, KeyValue | None, KeyValue | None]]:
-        """Yield each key that the two do not have alike, with what each has."""
-        for key, name0, record0, name1, record1 in self._table.execute(MAY_DIFFER):
-            first = self._read(0, name0, record0) if name0 else None
-            second = self._read(1, name1, record1) if name1 else None
-            if first != second:
-                yield key, first, second
-
-    def _read(self, side: int, name: bytes, record: bytes | None) -> KeyValue:
-        return key_value(record or record_named(self._databases[side], name))
+    async def pages(self) -> AsyncIterator[list[bytes]]:
+        """Yield the records in the order of their keys. Other tasks run between the pages."""
+        page: list[Place] = []
+        size = 0
+        for place in self._table.execute("SELECT size, offset FROM newest WHERE size ORDER BY key"):
+            page.append(place)
+            size += place[0]
+            if size > PAGE_BYTES or len(page) == PAGE_RECORDS:
+                yield self._database.read_all(page)
+                page, size = [], 0
+                await asyncio.sleep(0)
+        yield self._database.read_all(page)
 
 
-@contextmanager
-def key_table(*databases: BoltFile, prefix: bytes, at: int | None = None) -> Iterator[KeyTable]:
-    """Raises OutOfRange if a snapshot lacks the revision `at`, and OSError without room."""
-    with closing(sqlite3.connect("")) as table:
-        table.executescript(SCHEMA)
-        try:
-            for side, database in enumerate(databases):
-                table.executemany(NOTE.format(side), _rows(database, prefix, at))
-        except sqlite3.OperationalError as error:
-            number = errno.ENOSPC if error.sqlite_errorcode == sqlite3.SQLITE_FULL else errno.EIO
-            raise OSError(number, str(error), tempfile.gettempdir()) from error
-        yield KeyTable(table, databases)
+@asynccontextmanager
+async def key_table(
+    database: BoltFile,
+    prefix: bytes = b"",
+    at: int | None = None,
+    note: NoteProgress = lambda records, size: None,
+) -> AsyncIterator[KeyTable]:
+    """Sort the keys in the event loop, with pauses: a thread would go on after a timeout.
 
-
-def _rows(database: BoltFile, prefix: bytes, at: int | None) -> Iterator[Row]:
+    Raises OutOfRange if the snapshot lacks the revision `at`, and OSError without room.
+    """
     if at is not None:
         read_revisions(database).require(at)
-    for name, record in records(database, upto=at):
-        key = key_of(record)
-        # A restore that raises the revision leaves the empty key, which no client can read.
-        if not (key and key.startswith(prefix)):
-            continue
-        if is_tombstone(name):
-            yield key, None, None
-        else:
-            yield key, name, record if len(record) < LARGE_RECORD else None
+    with closing(sqlite3.connect("")) as table:
+        table.executescript(SCHEMA)
+        for places, records, size in _newest_places(database, at):
+            # A restore that raises the revision leaves the empty key, which no client can read.
+            rows = [(key, *places[key]) for key in sorted(places) if key and key.startswith(prefix)]
+            try:
+                table.executemany("REPLACE INTO newest VALUES (?, ?, ?)", rows)
+            except sqlite3.OperationalError as error:
+                is_full = error.sqlite_errorcode == sqlite3.SQLITE_FULL
+                number = errno.ENOSPC if is_full else errno.EIO
+                raise OSError(number, str(error), tempfile.gettempdir()) from error
+            note(records, size)
+            await asyncio.sleep(0)
+        yield KeyTable(table, database)
+
+
+def _newest_places(
+    database: BoltFile, at: int | None
+) -> Iterator[tuple[dict[bytes, Place], int, int]]:
+    """For each piece of the snapshot, yield its keys, and the number and bytes of its records."""
+    places: dict[bytes, Place] = {}
+    records = size = 0
+    too_new = b"" if at is None else name_after(at)
+    for leaf in key_leaves(database):
+        data, offset = leaf.data, leaf.offset
+        for start, middle, end in leaf.places():
+            if too_new and data[start:middle] >= too_new:
+                yield places, records, size
+                return
+            length = 0 if middle - start == TOMBSTONE_SIZE else end - middle
+            places[key_of(data[middle:end])] = length, offset + middle
+        records, size = records + leaf.count, size + len(data)
+        if size > PAGE_BYTES:
+            yield places, records, size
+            places, records, size = {}, 0, 0
+    yield places, records, size

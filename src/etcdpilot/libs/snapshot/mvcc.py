@@ -6,7 +6,7 @@ from collections.abc import Iterator
 from msgspec import Struct
 
 from etcdpilot.libs.key_value import KeyValue
-from etcdpilot.libs.snapshot.bbolt import BoltFile, Bucket, Corrupt
+from etcdpilot.libs.snapshot.bbolt import BoltFile, Bucket, Corrupt, Leaf
 from etcdpilot.libs.snapshot.records import (
     LIVE_SIZE,
     TOMBSTONE_SIZE,
@@ -20,6 +20,7 @@ from etcdpilot.libs.snapshot.records import (
 KEYS, META = b"key", b"meta"
 SCHEDULED, FINISHED = b"scheduledCompactRev", b"finishedCompactRev"
 NEVER = -1
+NAME_SIZES = frozenset((LIVE_SIZE, TOMBSTONE_SIZE))
 
 
 class OutOfRange(ValueError):
@@ -86,6 +87,14 @@ def newest_record(database: BoltFile) -> int:
     return last
 
 
+def key_leaves(database: BoltFile, first: bytes = b"") -> Iterator[Leaf]:
+    """The leaves with the records, from the one that the name `first` belongs to."""
+    for leaf in database.leaves(key_bucket(database), first):
+        if not NAME_SIZES.issuperset(leaf.key_sizes):
+            raise Corrupt("the name of a record in the key bucket is not a revision")
+        yield leaf
+
+
 def records(
     database: BoltFile, after: int = NEVER, upto: int | None = None
 ) -> Iterator[tuple[bytes, bytes]]:
@@ -93,9 +102,7 @@ def records(
     memory at a time."""
     first = name_after(after) if after >= 0 else b""
     end = None if upto is None else name_after(upto)
-    for leaf in database.leaves(key_bucket(database), first):
-        if any(size not in (LIVE_SIZE, TOMBSTONE_SIZE) for size in leaf.key_sizes):
-            raise Corrupt("the name of a record in the key bucket is not a revision")
+    for leaf in key_leaves(database, first):
         for name, value in leaf.items():
             if end is not None and name >= end:
                 return

@@ -3,7 +3,7 @@ so they can be from different clusters."""
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import AsyncIterator
 from enum import Enum
 
 from msgspec import Struct
@@ -11,8 +11,10 @@ from msgspec import Struct
 from etcdpilot.libs.key_value import KeyValue
 from etcdpilot.libs.snapshot.bbolt import BoltFile
 from etcdpilot.libs.snapshot.key_table import key_table
+from etcdpilot.libs.snapshot.records import key_of, key_value
 from etcdpilot.libs.snapshot.table_values import Tables
 from etcdpilot.libs.snapshot.tables import read_tables
+from etcdpilot.libs.sorted_pages import unequal
 
 
 class ChangeKind(Enum):
@@ -71,10 +73,13 @@ def _words(tables: Tables) -> list[str]:
     ]
 
 
-def differences(before: BoltFile, after: BoltFile, *, prefix: bytes = b"") -> Iterator[KeyChange]:
+async def differences(
+    before: BoltFile, after: BoltFile, *, prefix: bytes = b""
+) -> AsyncIterator[KeyChange]:
     """Every key that was added, removed, changed or rewritten, in the order of bytes."""
-    with key_table(before, after, prefix=prefix) as table:
-        for key, old, new in table.unequal():
+    async with key_table(before, prefix) as older, key_table(after, prefix) as newer:
+        async for key, *records in unequal(older.pages(), newer.pages(), key_of):
+            old, new = (key_value(each) if each else None for each in records)
             if kind := _kind(old, new):
                 yield KeyChange(kind, key, _state(old), _state(new))
 

@@ -1,22 +1,27 @@
 """Compares the keys of two sides by prefix, with bounded memory and time. Changes nothing."""
 
 import asyncio
-from contextlib import ExitStack
+from bisect import bisect_left
+from collections.abc import AsyncGenerator
+from contextlib import aclosing
+from dataclasses import dataclass
 from pathlib import Path
 
 from etcdpilot.etcd.api.range_pages import Pager
 from etcdpilot.etcd.client import CoreClient
-from etcdpilot.etcd.errors import Compacted, Denied
-from etcdpilot.etcd.keys import key_range
-from etcdpilot.hosts.concurrency import gather_all
-from etcdpilot.libs.key_tally import HashedKeys, KeyTally
+from etcdpilot.etcd.errors import Denied
+from etcdpilot.etcd.keys import key_range, prefix_end
+from etcdpilot.libs.key_tally import KeyTally
 from etcdpilot.libs.snapshot.bbolt import BoltFile, Corrupt
-from etcdpilot.libs.snapshot.mvcc import read_revisions, records
-from etcdpilot.libs.snapshot.records import is_tombstone, message_of
+from etcdpilot.libs.snapshot.key_table import key_table
+from etcdpilot.libs.snapshot.mvcc import read_revisions
+from etcdpilot.libs.snapshot.records import key_of, message_of
+from etcdpilot.libs.sorted_pages import unequal
 from etcdpilot.model.errors import EtcdpilotError
 from etcdpilot.model.key_counts import KeyCounts, PrefixCount
 from etcdpilot.model.knowledge import Known, Unknown
 from etcdpilot.observing.keys.snapshot_comparison import OWN
+from etcdpilot.observing.probes.served_records import records_in
 
 # A snapshot file, or a member. It needs no quorum, and answers with what it has applied.
 Side = Path | CoreClient | None  # None has no keys
@@ -24,7 +29,6 @@ Side = Path | CoreClient | None  # None has no keys
 QUESTION_SECONDS = 3.5  # with the work around it, a question waits 5 s
 REQUEST_SECONDS = 30.0
 BEST_BYTES_PER_SECOND = 250e6  # what cannot be done even at this speed is not begun
-BYTES_BETWEEN_PAUSES = 256 << 10
 # Small keys cost time by their number, which the size of a database does not show.
 SMALL_KEY, SECONDS_PER_SMALL_KEY, MOST_FOR_SMALL_KEYS = 512, 50e-6, 60.0
 TOO_SLOW = Unknown("it would take too long")
@@ -64,6 +68,8 @@ async def count_differences(
         return Unknown("this user may not read all keys")
     except EtcdpilotError as error:
         return Unknown(error.what.rstrip("."))
+    except ImportError:
+        return Unknown("this Python lacks the module sqlite3")
     except Corrupt as error:
         return Unknown(f"a database is damaged: {error}")
     except OSError as error:
@@ -79,72 +85,50 @@ async def size_of(side: Side) -> int:
 
 
 async def counted(before: Side, after: Side, prefix: bytes, extra_time: ExtraTime) -> KeyCounts:
-    with ExitStack() as files:
-        tally = KeyTally(files)
-        # At once, so that a snapshot is read while the member works.
-        revision_before, revision_after = await gather_all(
-            read_side(before, prefix, tally.before, extra_time),
-            read_side(after, prefix, tally.after, extra_time),
-        )
-        for _ in tally.count():
-            await asyncio.sleep(0)
+    tally = KeyTally()
+    older, newer = SideReader(prefix, extra_time), SideReader(prefix, extra_time)
+    async with aclosing(older.pages(before)) as ones, aclosing(newer.pages(after)) as others:
+        async for key, old, new in unequal(ones, others, key_of):
+            if not (old and new and message_of(old).value == message_of(new).value):
+                tally.add(key, was_there=bool(old), is_there=bool(new))
     rows = tuple(PrefixCount(*row) for row in tally.rows())
-    return KeyCounts(rows, tally.keys_before, tally.keys_after, revision_before, revision_after)
+    return KeyCounts(rows, older.keys, newer.keys, older.revision, newer.revision)
 
 
-async def read_side(side: Side, prefix: bytes, into: HashedKeys, extra_time: ExtraTime) -> int:
-    """Return the revision that was read."""
-    if side is None:
-        return 0
-    if isinstance(side, Path):
-        return await read_snapshot(side, prefix, into, extra_time)
-    return await read_served(side, prefix, into, extra_time)
+@dataclass
+class SideReader:
+    """Reads the records of one side, and notes their number and their revision."""
 
+    prefix: bytes
+    extra_time: ExtraTime
+    keys: int = 0
+    revision: int = 0
 
-async def read_snapshot(path: Path, prefix: bytes, into: HashedKeys, extra_time: ExtraTime) -> int:
-    """Read it in the event loop, with pauses: a thread would go on after a timeout."""
-    keys = size = 0  # since the last pause
-    with BoltFile.open(path) as database:
-        for name, record in records(database):
-            pair = message_of(record)
-            key = pair.key
-            # A restore that raises the revision leaves the empty key, which no client can read.
-            if key and key.startswith(prefix) and not key.startswith(OWN):
-                into.add(key, None if is_tombstone(name) else pair.value)
-            keys, size = keys + 1, size + len(record)
-            if size > BYTES_BETWEEN_PAUSES:
-                extra_time.note(keys, size)
-                keys = size = 0
-                await asyncio.sleep(0)
-        return read_revisions(database).current
+    async def pages(self, side: Side) -> AsyncGenerator[list[bytes]]:
+        if side is None:
+            return
+        pages = self._of_snapshot(side) if isinstance(side, Path) else self._of_member(side)
+        async with aclosing(pages):
+            async for page in pages:
+                self.extra_time.note(len(page), sum(map(len, page)))
+                own = (bisect_left(page, key, key=key_of) for key in (OWN, prefix_end(OWN)))
+                del page[slice(*own)]
+                self.keys += len(page)
+                yield page
 
+    async def _of_snapshot(self, path: Path) -> AsyncGenerator[list[bytes]]:
+        with BoltFile.open(path) as database:
+            self.revision = read_revisions(database).current
+            async with key_table(database, self.prefix, note=self.extra_time.note) as table:
+                async for page in table.pages():
+                    yield page
 
-async def read_served(
-    member: CoreClient, prefix: bytes, into: HashedKeys, extra_time: ExtraTime
-) -> int:
-    """Read all keys at one revision. If that is compacted meanwhile, go on at a newer one."""
-    pager = Pager(*key_range(prefix, True, b""), whole_size=await size_of(member))
-    first_revision = revision = 0
-    while not pager.is_done:
-        try:
-            page = await member.kv.range(
-                pager.start,
-                range_end=pager.end,
-                limit=pager.limit,
-                revision=revision,
-                serializable=True,
-                timeout=REQUEST_SECONDS,
-            )
-        except Compacted:
-            if not revision:
-                raise
-            revision = 0
-            continue
-        for pair in page.kvs:
-            if not pair.key.startswith(OWN):
-                into.add(pair.key, pair.value)
-        extra_time.note(len(page.kvs), sum(len(x.key) + len(x.value) for x in page.kvs))
-        revision = revision or page.header.revision
-        first_revision = first_revision or revision
-        pager.turn(page)
-    return first_revision
+    async def _of_member(self, member: CoreClient) -> AsyncGenerator[list[bytes]]:
+        pager = Pager(*key_range(self.prefix, True, b""), whole_size=await size_of(member))
+        pages = member.ranges.pages(
+            pager, serializable=True, outlasts_compactions=True, timeout=REQUEST_SECONDS
+        )
+        async with aclosing(pages):
+            async for page in pages:
+                self.revision = self.revision or page.header.revision
+                yield records_in(page)

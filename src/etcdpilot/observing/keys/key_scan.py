@@ -12,6 +12,8 @@ from functools import lru_cache
 from itertools import islice
 from typing import TYPE_CHECKING
 
+from etcdpilot.etcd.api import responses
+from etcdpilot.etcd.api.range_pages import Pager
 from etcdpilot.etcd.errors import Compacted, Denied, Unsupported
 from etcdpilot.etcd.keys import END_OF_KEYS
 from etcdpilot.libs.kubernetes.damage import DamagedObject, DamageSearch, can_be_decoded
@@ -80,19 +82,9 @@ async def scan(
 
 
 async def all_pages(client: CoreClient) -> AsyncIterator[tuple[KeyValue, ...]]:
-    """Kubernetes compacts every five minutes, so a long scan continues at a newer revision."""
-    start = END_OF_KEYS
-    while True:
-        began = start
-        try:
-            async for page in client.kv.pages(start, range_end=END_OF_KEYS, timeout=SECONDS):
-                start = page[-1].key + END_OF_KEYS if page else start
-                yield page
-        except Compacted:
-            if start == began:
-                raise
-        else:
-            return
+    pager = Pager(END_OF_KEYS, END_OF_KEYS)
+    async for page in client.ranges.pages(pager, outlasts_compactions=True, timeout=SECONDS):
+        yield responses.key_values(page.kvs)
 
 
 def stored_bytes(kv: KeyValue | pb.KeyValue) -> int:

@@ -3,22 +3,26 @@
 from __future__ import annotations
 
 import asyncio
+from bisect import insort
 from collections.abc import Mapping, Sequence
 from contextlib import suppress
 from copy import replace
 from itertools import compress, product
 
+from etcdpilot.etcd.api.range_pages import Pager
 from etcdpilot.etcd.api.txn import SortBy
 from etcdpilot.etcd.client import CoreClient
 from etcdpilot.etcd.errors import Compacted
 from etcdpilot.libs.key_value import KeyValue
+from etcdpilot.libs.snapshot.records import key_of
 from etcdpilot.libs.snapshot.samples import SAMPLES, UNAPPLIED_ENTRIES, digested, have_diverged
+from etcdpilot.libs.sorted_pages import unequal
 from etcdpilot.model.errors import ClusterFailed
-from etcdpilot.model.etcd.answers import RangeResult
 from etcdpilot.model.reports.copies import NOT_COMPARED, CopyKind, DataCopy, Relations
 from etcdpilot.model.reports.raft_logs import NO_LOG, RaftLog, Relation
 from etcdpilot.model.reports.starts import DataReport
 from etcdpilot.observing.members.member_status import DECIDING_SECONDS, read_a_key
+from etcdpilot.observing.probes.served_records import RecordPages, as_served, records_in
 
 LARGEST_SORTED = 128 << 20  # etcd loads all values to sort them
 PAGE_KEYS, PAGE_BYTES = 10_000, 64 << 20
@@ -170,7 +174,14 @@ async def agree_on_keys(members: Sequence[CoreClient], revision: int) -> bool:
     try:
         limit = min([await keys_of_a_page(member) for member in members])
         for member in members:
-            page = await page_of_keys(member, FIRST_KEY, limit, revision)
+            page = await member.kv.range(
+                FIRST_KEY,
+                range_end=TO_THE_END,
+                limit=limit,
+                revision=revision,
+                keys_only=True,
+                timeout=DECIDING_SECONDS,
+            )
             answers.add((page.count, *((each.key, each.mod_revision) for each in page.kvs)))
     except ClusterFailed:  # such as of a member that has not reached this revision
         return False
@@ -198,32 +209,25 @@ async def oldest_differences(
 
     A large database is read to its end only if the first page or the number of keys differs.
     """
-    limit = await keys_of_a_page(member)
+    if await agree_on_keys((member, other), revision):
+        return []
+    largest = await keys_of_a_page(member)
+
+    async def keys_of(client: CoreClient) -> RecordPages:
+        pager = Pager(FIRST_KEY, TO_THE_END, largest)
+        pages = client.ranges.pages(
+            pager, revision=revision, keys_only=True, timeout=DECIDING_SECONDS
+        )
+        async for page in pages:
+            yield records_in(page)
+
     oldest: list[KeyValue] = []
-    start = FIRST_KEY
-    while True:
-        own = await page_of_keys(member, start, limit, revision)
-        theirs = await page_of_keys(other, start, limit, revision)
-        shared = {(each.key, each.mod_revision) for each in theirs.kvs}
-        last = min((each.kvs[-1].key for each in (own, theirs) if each.more), default=None)
-        in_both_pages = (each for each in own.kvs if last is None or each.key <= last)
-        oldest += (each for each in in_both_pages if (each.key, each.mod_revision) not in shared)
-        oldest = sorted(oldest, key=lambda each: each.mod_revision)[:SAMPLES]
-        if last is None or (not oldest and own.count == theirs.count):
-            return oldest
-        start = last + b"\0"
-
-
-async def page_of_keys(member: CoreClient, start: bytes, limit: int, revision: int) -> RangeResult:
-    """Read the keys from `start` on as they were at this revision, without their values."""
-    return await member.kv.range(
-        start,
-        range_end=TO_THE_END,
-        limit=limit,
-        revision=revision,
-        keys_only=True,
-        timeout=DECIDING_SECONDS,
-    )
+    async for _, own, theirs in unequal(keys_of(member), keys_of(other), key_of):
+        write = as_served(own) if own else None
+        if write and not (theirs and as_served(theirs).mod_revision == write.mod_revision):
+            insort(oldest, write, key=lambda each: each.mod_revision)
+            del oldest[SAMPLES:]
+    return oldest
 
 
 async def keys_of_a_page(member: CoreClient) -> int:

@@ -8,7 +8,6 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import AsyncIterator, Callable, Iterator, Mapping
-from hashlib import blake2b
 from math import inf
 from pathlib import Path
 
@@ -16,15 +15,16 @@ from msgspec import Struct
 
 from etcdpilot.etcd.client import CoreClient
 from etcdpilot.etcd.errors import NotFound, Unsupported
-from etcdpilot.libs.key_value import KeyValue
 from etcdpilot.libs.snapshot.bbolt import BoltFile
-from etcdpilot.libs.snapshot.mvcc import live_keys
+from etcdpilot.libs.snapshot.key_table import KeyTable, key_table
+from etcdpilot.libs.snapshot.records import key_of, key_value
 from etcdpilot.libs.snapshot.table_values import StoredRole, Tables
 from etcdpilot.libs.snapshot.tables import read_tables
+from etcdpilot.libs.sorted_pages import unequal
+from etcdpilot.observing.probes.served_records import served_records
 
 MOST = 20  # differences that are listed; the others are only counted
 LEASES_AT_ONCE = 64
-LEASE_BYTES = 8  # of its ID, at the end of a digest
 ROOT = "root"
 OWN = b"/etcdpilot/"  # keys that a health check writes and deletes
 
@@ -37,50 +37,47 @@ class Comparison(Struct, frozen=True):
 
 
 async def compared(path: Path, client: CoreClient, began: float = inf) -> Comparison:
-    """Needs about 150 bytes of memory for each key. The cluster is read at one revision.
+    """Compare the keys, leases, users and roles. The cluster's keys are read at one revision.
 
     `began`: when the restore began, in the time of the event loop. Leases that may have ended since
     then, and their keys, are not reported as missing.
     """
-    wanted, tables = await asyncio.to_thread(read_snapshot, path)
-    lifetimes = {lease.id: lease.remaining or lease.ttl for lease in tables.leases}
 
     def may_have_ended(lease: int) -> bool:
         elapsed = asyncio.get_running_loop().time() - began
         return lifetimes.get(lease, inf) <= elapsed
 
-    found = [each async for each in key_differences(dict(wanted), client, may_have_ended)]
-    found += [each async for each in lease_differences(tables, client, may_have_ended)]
-    found += [each async for each in auth_differences(tables, client)]
-    named = found[:MOST] + ([f"and {len(found) - MOST} more"] if len(found) > MOST else [])
-    return Comparison(len(wanted), len(tables.leases), len(tables.users), tuple(named))
-
-
-def read_snapshot(path: Path) -> tuple[dict[bytes, bytes], Tables]:
+    named, count = [], 0
     with BoltFile.open(path) as database:
-        return {pair.key: digest(pair) for pair in live_keys(database) if pair.key}, read_tables(
-            database
-        )
-
-
-def digest(pair: KeyValue) -> bytes:
-    made = blake2b(pair.value, digest_size=16)
-    made.update(f"{pair.create_revision} {pair.mod_revision} {pair.version}".encode())
-    return made.digest() + pair.lease.to_bytes(LEASE_BYTES, signed=True)
+        tables = read_tables(database)
+        lifetimes = {lease.id: lease.remaining or lease.ttl for lease in tables.leases}
+        async with key_table(database) as keys:
+            for differences in (
+                key_differences(keys, client, may_have_ended),
+                lease_differences(tables, client, may_have_ended),
+                auth_differences(tables, client),
+            ):
+                async for each in differences:
+                    count += 1
+                    if count <= MOST:
+                        named.append(each)
+            if count > MOST:
+                named.append(f"and {count - MOST} more")
+            return Comparison(len(keys), len(tables.leases), len(tables.users), tuple(named))
 
 
 async def key_differences(
-    left: dict[bytes, bytes], client: CoreClient, may_have_ended: Callable[[int], bool]
+    keys: KeyTable, client: CoreClient, may_have_ended: Callable[[int], bool]
 ) -> AsyncIterator[str]:
-    async for pair in client.kv.scan():
-        before = left.pop(pair.key, None)
-        if before is None and not pair.key.startswith(OWN):
-            yield f"{pair.key!r} is not in the snapshot"
-        elif before is not None and before != digest(pair):
-            yield f"{pair.key!r} has another value, revision, version or lease"
-    for key, before in left.items():
-        if not may_have_ended(int.from_bytes(before[-LEASE_BYTES:], signed=True)):
-            yield f"{key!r} is missing"
+    async for key, stored, served in unequal(keys.pages(), served_records(client), key_of):
+        if stored is None:
+            if not key.startswith(OWN):
+                yield f"{key!r} is not in the snapshot"
+        elif served is None:
+            if not may_have_ended(key_value(stored).lease):
+                yield f"{key!r} is missing"
+        elif key_value(stored) != key_value(served):
+            yield f"{key!r} has another value, revision, version or lease"
 
 
 async def lease_differences(

@@ -6,17 +6,20 @@ page, which blocks nothing. Only one member at a time works for us.
 
 from __future__ import annotations
 
+__lazy_modules__ = ["etcdpilot.observing.probes.served_records"]  # small databases are not read
+
 import asyncio
 import math
-import struct
 import time
-from collections.abc import Mapping, Sequence
+from array import array
+from collections.abc import Iterable, Mapping, Sequence
 from contextlib import suppress
-from functools import partial, reduce
+from functools import partial
 from typing import TYPE_CHECKING
 from zlib import crc32
 
 from google_crc32c import extend
+from google_crc32c import value as crc32c
 from msgspec import Struct
 
 from etcdpilot.etcd.api.range_pages import FIRST_PAGE, Pager
@@ -26,7 +29,7 @@ from etcdpilot.etcd.transport.probe_deadlines import scaled
 from etcdpilot.hosts.concurrency import gather_all
 from etcdpilot.libs.identifiers import as_hex
 from etcdpilot.model.errors import ClusterFailed
-from etcdpilot.model.etcd.answers import MemberStatus, RangeResult
+from etcdpilot.model.etcd.answers import MemberStatus
 from etcdpilot.model.etcd.capabilities import Capability
 from etcdpilot.model.etcd.comparison import (
     ALONE,
@@ -44,13 +47,13 @@ from etcdpilot.model.knowledge import Known, Unknown, known_values
 from etcdpilot.model.reports.progress import DownloadProgress, report
 from etcdpilot.model.unreachable import NoAnswer
 from etcdpilot.observing.members.member_status import cause_of, read_a_key
+from etcdpilot.observing.probes.served_records import records_in
 
 if TYPE_CHECKING:
     from pathlib import Path
 
     from etcdpilot.etcd import etcd_pb2 as pb
     from etcdpilot.etcd.client import CoreClient
-    from etcdpilot.libs.key_value import KeyValue
 
 ANSWER_SECONDS, PATIENT_SECONDS = 2.0, 60.0  # for one call
 TABLE_SECONDS = 10.0  # for one request for users or roles, which needs the quorum
@@ -58,7 +61,6 @@ BRIEF_SECONDS, LARGEST_FOR_BRIEF = 3.0, 256 * 2**20
 # Large values can follow small ones, and a member holds a whole page in its memory.
 KEYS_OF_A_PAGE = 1000
 COMPACTIONS = 5  # in a row, each of which takes away the revision that was just chosen
-NUMBERS = struct.Struct("<6q")
 
 READINGS = 3
 AT_ONCE = 16  # requests to one member
@@ -223,8 +225,8 @@ async def hashes_of_snapshots(members: Mapping[str, AnsweringMember]) -> Digests
                 else members[name].client.maintenance.snapshot()
             )
             keys = snapshot_keys.measured_keys(snapshot, b"", revision, first, checksum_of, what)
-            async for _, checksum in keys:
-                value = with_checksum(value, checksum)
+            async for _, checksums in keys:
+                value = with_checksums(value, checksums)
             hashes[name] = Known(HashOfPresentKeys(value, revision))
     except snapshot_keys.USE_RANGE_READS:
         return None
@@ -252,7 +254,6 @@ class PageByPage:
         whole_size = len(members) * max(each.status.most_in_use for each in members.values())
         self._pager = Pager(*key_range(b"", True, b""), KEYS_OF_A_PAGE, whole_size)
         self._pager.limit = 1  # until the number of keys is known
-        self._bytes = 0
 
     async def digests(self, seconds: float) -> Digests:
         """After `seconds`, only a difference in the keys so far is a result."""
@@ -282,33 +283,25 @@ class PageByPage:
                 self._give_up(name, Unknown("a member is behind the compaction of the others"))
             return
         for name, page in pages.items():
-            self._hashes[name] = reduce(
-                with_checksum, map(checksum_of, page.kvs), self._hashes[name]
-            )
+            self._hashes[name] = with_checksums(self._hashes[name], map(crc32c, records_in(page)))
         if first := next(iter(pages.values()), None):
             self._pager.turn(first)
-            self._report(first)
+            self._report()
 
-    async def _read_page(self) -> dict[str, RangeResult]:
-        pages: dict[str, RangeResult] = {}
-        start, end, limit = self._pager.start, self._pager.end, self._pager.limit
+    async def _read_page(self) -> dict[str, pb.RangeResponse]:
+        pages: dict[str, pb.RangeResponse] = {}
+        request = self._pager.request()
+        request.revision, request.serializable = self._revision, True
         for name, client in list(self._clients.items()):
             try:
-                page = await client.kv.range(
-                    start,
-                    range_end=end,
-                    limit=limit,
-                    revision=self._revision,
-                    serializable=True,
-                    timeout=self._within,
-                )
+                page = await client.ranges.read(request, self._within)
             except Compacted:
                 raise
             except ClusterFailed as error:
                 self._give_up(name, without_digest(error))
                 continue
             if not pages:  # one more key than the first member has is enough to differ
-                end, limit = self._pager.covered_by(page)[1], len(page.kvs) + 1
+                request.range_end, request.limit = self._pager.end_of(page), len(page.kvs) + 1
             pages[name] = page
         return pages
 
@@ -326,23 +319,21 @@ class PageByPage:
         del self._clients[name]
         self._failed[name] = why
 
-    def _report(self, page: RangeResult) -> None:
-        self._bytes += sum(len(kv.key) + len(kv.value) for kv in page.kvs)
-        left, read = max(0, self._pager.keys_left), max(1, self._pager.keys_read)
-        expected = self._bytes + self._bytes * left // read
-        report(DownloadProgress("comparing the keys of the members", self._bytes, expected))
+    def _report(self) -> None:
+        pager = self._pager
+        left = pager.bytes_read * max(0, pager.keys_left) // max(1, pager.keys_read)
+        what = "comparing the keys of the members"
+        report(DownloadProgress(what, pager.bytes_read, pager.bytes_read + left))
 
 
-def checksum_of(kv: KeyValue | pb.KeyValue) -> int:
-    key, value = kv.key, kv.value
-    numbers = NUMBERS.pack(
-        len(key), len(value), kv.create_revision, kv.mod_revision, kv.version, kv.lease
-    )
-    return int(extend(extend(0, numbers + key), value))
+def checksum_of(kv: pb.KeyValue) -> int:
+    """Return the checksum of a stored key, in the encoding of `records_in`."""
+    kv.DiscardUnknownFields()
+    return int(crc32c(kv.SerializeToString()))
 
 
-def with_checksum(value: int, checksum: int) -> int:
-    return int(extend(value, checksum.to_bytes(4)))
+def with_checksums(value: int, checksums: Iterable[int]) -> int:
+    return int(extend(value, array("I", checksums).tobytes()))
 
 
 # Compares the users, roles and leases of members that answer. No hash of keys covers them.

@@ -16,7 +16,6 @@ from typing import TYPE_CHECKING
 from google.protobuf.message import DecodeError
 
 from etcdpilot.etcd import etcd_pb2 as pb
-from etcdpilot.libs.key_value import KeyValue
 from etcdpilot.libs.snapshot.bbolt import Corrupt
 from etcdpilot.libs.snapshot.page_stream import PageStream
 from etcdpilot.libs.snapshot.records import is_tombstone, name_after
@@ -31,7 +30,7 @@ if TYPE_CHECKING:
 
     from etcdpilot.etcd.api.snapshot_stream import SnapshotStream
 
-Measure = Callable[[KeyValue | pb.KeyValue], int]
+Measure = Callable[[pb.KeyValue], int]
 USE_RANGE_READS = (ClusterFailed, Corrupt, ImportError)  # some Pythons lack sqlite3
 
 SMALLEST = 2**30  # less is usually in the page cache, where range reads are faster
@@ -92,8 +91,8 @@ async def measured_keys(
     first: RangeResult,
     measure: Measure,
     what: str,
-) -> AsyncIterator[tuple[bytes, int]]:
-    """Yield the keys of a revision in their order. After USE_RANGE_READS, discard them.
+) -> AsyncIterator[tuple[list[bytes], list[int]]]:
+    """Yield sorted pages of a revision's keys and measures. After USE_RANGE_READS, discard them.
 
     They must match `first`, the first page of a range read. A compaction meanwhile can only lower
     their count. A proxy with a namespace changes their names."""
@@ -103,6 +102,7 @@ async def measured_keys(
         rows = records.execute("SELECT * FROM records ORDER BY key, name DESC")
         while some := rows.fetchmany(ROWS_AT_ONCE):
             await asyncio.sleep(0)
+            keys, measures = [], []
             for key, name, _, measured in (row for row in some if in_use[row[2]]):
                 newest = max(newest, name)
                 if key == previous or name >= end or not key.startswith(prefix):
@@ -112,7 +112,9 @@ async def measured_keys(
                     if count < len(first.kvs) and key != first.kvs[count].key:
                         raise Corrupt("the snapshot has other keys")
                     count += 1
-                    yield key, measured
+                    keys.append(key)
+                    measures.append(measured)
+            yield keys, measures
     if count != first.count or newest < name_after(revision - 1):
         raise Corrupt(f"the snapshot does not hold revision {revision}")
 

@@ -1,60 +1,43 @@
 """Gives the keys of a backup as etcd would: in the order of bytes, and with signed leases."""
 
-from collections.abc import AsyncIterator, Iterator
-from contextlib import ExitStack, contextmanager
-from copy import replace
+from collections.abc import AsyncIterator
+from contextlib import AsyncExitStack, asynccontextmanager
 
 from etcdpilot.backups.export_lines import End, ExportPart, Head
-from etcdpilot.etcd.api.range_pages import LARGEST_PAGE, PAGE_BYTES
 from etcdpilot.libs.key_value import KeyValue
 from etcdpilot.libs.snapshot.bbolt import BoltFile
 from etcdpilot.libs.snapshot.key_table import KeyTable, key_table
 from etcdpilot.libs.snapshot.mvcc import OutOfRange, read_revisions
-from etcdpilot.libs.varint import signed
 from etcdpilot.model.errors import SpecError
+from etcdpilot.observing.probes.served_records import as_served
 
 
-class SortedKeys:
-    """Holds the live keys of one revision. It can be read while its database is open."""
-
-    def __init__(self, table: KeyTable) -> None:
-        self._table = table
-
-    def __len__(self) -> int:
-        return len(self._table)
-
-    def __iter__(self) -> Iterator[KeyValue]:
-        for kv in self._table:
-            yield replace(kv, lease=signed(kv.lease)) if kv.lease >> 63 else kv
-
-    def pages(self) -> Iterator[tuple[KeyValue, ...]]:
-        page, size = [], 0
-        for kv in self:
-            page.append(kv)
-            size += len(kv.value)
-            if size > PAGE_BYTES or len(page) == LARGEST_PAGE:
-                yield tuple(page)
-                page, size = [], 0
-        yield tuple(page)
-
-
-@contextmanager
-def sorted_keys(database: BoltFile, prefix: bytes, revision: int = 0) -> Iterator[SortedKeys]:
-    with ExitStack() as stack:
+@asynccontextmanager
+async def sorted_keys(
+    database: BoltFile, prefix: bytes, revision: int = 0
+) -> AsyncIterator[KeyTable]:
+    """Provide the live keys of a revision, or of the last one. Raise SpecError if it lacks that."""
+    async with AsyncExitStack() as stack:
         try:
-            table = stack.enter_context(key_table(database, prefix=prefix, at=revision or None))
+            table = await stack.enter_async_context(key_table(database, prefix, revision or None))
         except OutOfRange as why:
             what = f"The backup does not have revision {revision}."
             raise SpecError(what, why=str(why)) from None
-        yield SortedKeys(table)
+        yield table
+
+
+async def decoded_pages(keys: KeyTable) -> AsyncIterator[tuple[KeyValue, ...]]:
+    async for page in keys.pages():
+        yield tuple(map(as_served, page))
 
 
 async def lines_of_backup(
     database: BoltFile, prefix: bytes, revision: int = 0
 ) -> AsyncIterator[ExportPart]:
     """Yield an export. Leases are not described: those of a backup have ended."""
-    with sorted_keys(database, prefix, revision) as found:
-        yield Head(prefix, revision or read_revisions(database).current, len(found))
-        for page in found.pages():
+    async with sorted_keys(database, prefix, revision) as keys:
+        count = len(keys)
+        yield Head(prefix, revision or read_revisions(database).current, count)
+        async for page in decoded_pages(keys):
             yield page
-        yield End(len(found))
+        yield End(count)

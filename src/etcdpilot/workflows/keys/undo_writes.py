@@ -11,17 +11,21 @@ from collections.abc import AsyncIterator, Awaitable, Callable, Container, Seque
 from copy import replace
 from dataclasses import dataclass, field
 from enum import Enum
-from operator import attrgetter, itemgetter
+from operator import itemgetter
 
 from msgspec import Struct
 
 from etcdpilot.etcd.api.txn import Aspect, Delete, Get, If, Put, Txn
 from etcdpilot.etcd.client import CoreClient
 from etcdpilot.etcd.errors import NotFound, Rejected, UnknownOutcome
+from etcdpilot.etcd.keys import END_OF_KEYS
 from etcdpilot.hosts.concurrency import cancel_all
 from etcdpilot.libs.key_value import KeyValue
+from etcdpilot.libs.snapshot.records import key_of
+from etcdpilot.libs.sorted_pages import unequal
 from etcdpilot.model.errors import ClusterFailed
-from etcdpilot.model.etcd.answers import EventType, TxnResult
+from etcdpilot.model.etcd.answers import EventType, Header, TxnResult
+from etcdpilot.observing.probes.served_records import RecordPages, as_served, served_records
 from etcdpilot.workflows.keys import writes
 from etcdpilot.workflows.keys.writes import CALL_SECONDS, MOST_BYTES, PAUSE_SECONDS, TOO_BIG, TRIES
 
@@ -53,31 +57,10 @@ class KeyDifference(Struct, frozen=True):
         return DifferenceKind.REMOVED if self.after is None else DifferenceKind.CHANGED
 
 
-async def side_by_side[Item](
-    ones: AsyncIterator[Item], others: AsyncIterator[Item], key_of: Callable[[Item], bytes]
-) -> AsyncIterator[tuple[bytes, Item | None, Item | None]]:
-    """Yield each key with what both sides have for it, unless that is equal.
-
-    Both are read once, so memory does not grow with them.
-    """
-    one, other = await anext(ones, None), await anext(others, None)
-    while one is not None or other is not None:
-        if one is not None and (other is None or key_of(one) < key_of(other)):
-            yield key_of(one), one, None
-            one = await anext(ones, None)
-        elif other is not None and (one is None or key_of(other) < key_of(one)):
-            yield key_of(other), None, other
-            other = await anext(others, None)
-        else:
-            if one is not None and one != other:
-                yield key_of(one), one, other
-            one, other = await anext(ones, None), await anext(others, None)
-
-
 async def differences(
-    before: AsyncIterator[Named], after: AsyncIterator[Named]
+    before: AsyncIterator[Sequence[Named]], after: AsyncIterator[Sequence[Named]]
 ) -> AsyncIterator[KeyDifference]:
-    async for key, old, new in side_by_side(before, after, itemgetter(0)):
+    async for key, old, new in unequal(before, after, itemgetter(0)):
         yield KeyDifference(key, old[1] if old else None, new[1] if new else None)
 
 
@@ -119,26 +102,25 @@ class UndoPlan(Struct, frozen=True):
 async def plan_undo(
     client: CoreClient,
     prefix: bytes,
-    earlier: AsyncIterator[KeyValue],
+    earlier: RecordPages,
     *,
     only_missing: bool,
     drop_leases: bool,
     include_leased: bool = False,
     only_keys: Container[bytes] | None = None,
 ) -> UndoPlan:
-    """`earlier`: in the order of bytes. Only the keys that differ stay in memory.
+    """Plan the way back to the `earlier` keys. Only the keys that differ stay in memory.
 
     With `only_keys`, all other keys below the prefix stay as they are.
     """
-    revision = (await client.kv.range(prefix, prefix=True, count_only=True)).header.revision
+    revision = (await header_for(client, prefix)).revision
     is_alive = {0: True}
     reversals, expired, leased = [], [], []
-    present = client.kv.scan(prefix, revision=revision)
-    async for key, now, then in side_by_side(present, earlier, attrgetter("key")):
-        each = Reversal(key, now, then)
-        if only_keys is not None and each.key not in only_keys:
+    async for key, now, then in unequal(served_records(client, prefix, revision), earlier, key_of):
+        if (only_missing and now) or (only_keys is not None and key not in only_keys):
             continue
-        if (only_missing and each.now) or is_same(each.now, each.earlier):
+        each = Reversal(key, as_served(now) if now else None, as_served(then) if then else None)
+        if is_same(each.now, each.earlier):
             continue
         if each.lease not in is_alive:
             is_alive[each.lease] = (await client.leases.time_to_live(each.lease)).ttl >= 0
@@ -154,6 +136,11 @@ async def plan_undo(
         else:
             expired.append(each)
     return UndoPlan(prefix, revision, tuple(reversals), tuple(expired), tuple(leased))
+
+
+async def header_for(client: CoreClient, prefix: bytes) -> Header:
+    """Read the cluster's ID and revision, as a user may who can read only this prefix."""
+    return (await client.kv.range(prefix or END_OF_KEYS, count_only=True)).header
 
 
 def is_same(one: KeyValue | None, other: KeyValue | None) -> bool:

@@ -173,11 +173,11 @@ class KeyImport:
         """Returns how many keys of another client were kept, which came in between."""
         kept = unclear = 0
         while chunk:
-            new = [If(pair.key, Aspect.VERSION, "=", 0) for pair in chunk]
+            new = (If(pair.key, Aspect.VERSION, "=", 0) for pair in chunk)
             counts = self.done.overwritten is not None and not self.only_missing
             try:
                 answer = await self.client.kv.txn(
-                    new if self.only_missing else (),
+                    tuple(new) if self.only_missing else (),
                     [self._put(pair, previous=counts) for pair in chunk],
                     timeout=CALL_SECONDS,
                 )

@@ -10,12 +10,16 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
+from etcdpilot.etcd import etcd_pb2 as pb
 from etcdpilot.etcd.api import range_pages
 from etcdpilot.etcd.api.range_pages import Pager
 from etcdpilot.etcd.errors import Unavailable
 from etcdpilot.etcd.keys import key_range
-from etcdpilot.libs.key_value import KeyValue
-from etcdpilot.model.etcd.answers import Header, RangeResult
+
+
+def page_of(keys, count):
+    kvs = [pb.KeyValue(key=key) for key in keys]
+    return pb.RangeResponse(kvs=kvs, count=count, more=count > len(kvs))
 
 
 def read_all(keys, pager):
@@ -26,8 +30,7 @@ def read_all(keys, pager):
         first = bisect_left(keys, pager.start)
         count = (len(keys) if pager.end == b"\0" else bisect_left(keys, pager.end)) - first
         some = keys[first : first + min(count, pager.limit)]
-        kvs = tuple(KeyValue(key, b"", 1, 1, 1, 0) for key in some)
-        pager.turn(RangeResult(Header(1, 1, 1, 1), kvs, count, count > len(some)))
+        pager.turn(page_of(some, count))
         read += some
         requests, visited = requests + 1, visited + count
         assert requests < 100_000
@@ -60,7 +63,7 @@ def test_etcd_visits_each_key_a_few_times_however_many_pages_there_are(key_of, m
     keys = sorted(key_of(number, chance) for number in range(50_000))
     read, requests, visited = read_all(keys, Pager(*key_range("/", True, b""), 50))
     assert read == keys
-    assert visited < 60 * len(keys)  # 500 times if every page reached to the end
+    assert visited < 8 * len(keys)  # 500 times if every page reached to the end
     assert requests < 3 * len(keys) / 50
 
 
@@ -69,9 +72,8 @@ def test_small_keys_get_small_pages_only_if_the_database_has_room_for_large_ones
     pager = Pager(b"\0", b"\0", whole_size=whole_size)
     for _ in range(3):
         numbers = range(pager.keys_read, pager.keys_read + pager.limit)
-        kvs = tuple(KeyValue(b"/%08d" % number, b"", 1, 1, 1, 0) for number in numbers)
         pager.end = b"\0"
-        pager.turn(RangeResult(Header(1, 1, 1, 1), kvs, 200_000 - pager.keys_read, True))
+        pager.turn(page_of([b"/%08d" % each for each in numbers], 200_000 - pager.keys_read))
     assert pager.limit == limit
 
 

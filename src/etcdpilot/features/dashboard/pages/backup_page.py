@@ -14,7 +14,6 @@ from msgspec import Struct
 from etcdpilot.backups.verification import snapshot_named
 from etcdpilot.console.recovery.store_selection import opened_snapshot
 from etcdpilot.console.text import printable
-from etcdpilot.etcd.api.txn import Get
 from etcdpilot.features.dashboard.actions import DashboardAction
 from etcdpilot.features.dashboard.charts import bar
 from etcdpilot.features.dashboard.earlier_keys import KeyScope
@@ -34,11 +33,13 @@ from etcdpilot.features.dashboard.pieces import (
     whole,
 )
 from etcdpilot.libs.prefixes import PrefixSize, PrefixTree
-from etcdpilot.libs.snapshot.mvcc import live_keys
+from etcdpilot.libs.snapshot.key_table import key_table
+from etcdpilot.libs.snapshot.records import key_of, message_of
+from etcdpilot.libs.sorted_pages import unequal
 from etcdpilot.model.advice import Command
-from etcdpilot.model.etcd.answers import RangeResult
 from etcdpilot.model.reports.database_room import prefix_name
 from etcdpilot.model.units import size
+from etcdpilot.observing.probes.served_records import served_records
 
 if TYPE_CHECKING:
     from etcdpilot.backups.plain_snapshot import BackupInput
@@ -46,7 +47,6 @@ if TYPE_CHECKING:
     from etcdpilot.libs.snapshot.values import Manifest
 
 SHOWN_KEYS, SHOWN_PREFIXES = 100, 30
-MOST_READ, IN_ONE = 5000, 20  # values that are compared
 KINDS = {"deleted": "bad", "changed": "warn", "added": "note"}  # in the order of the list
 KeyChange = tuple[bytes, str]
 
@@ -209,29 +209,23 @@ def keys_view(visit: Visit, name: str, found: BackupChanges) -> Html:
 
 
 async def compare(snapshot: BackupInput, client: CoreClient | None) -> BackupChanges:
-    """By the revisions at which keys were changed last. Only keys that were written since are
-    read: they may have got their old values back."""
-    kept, folders = await asyncio.to_thread(contents_of, snapshot)
-    if client is None:
-        return BackupChanges(snapshot.manifest, (), {}, {}, folders, is_compared=False)
+    """Find the keys that have another value in the cluster, and the backup's largest prefixes."""
     words: dict[bytes, str] = {}
-    written: dict[bytes, int] = {}
-    async for kv in client.kv.scan(keys_only=True):
-        before = kept.pop(kv.key, None)
-        if before is None:
-            words[kv.key] = "added"
-        elif before[0] != kv.mod_revision:
-            words[kv.key], written[kv.key] = "changed", before[1]
-    keys = list(written) if len(written) <= MOST_READ else []
-    for at in range(0, len(keys), IN_ONE):
-        answer = await client.kv.txn((), [Get(key) for key in keys[at : at + IN_ONE]])
-        for kv in (
-            kv for each in answer.results if isinstance(each, RangeResult) for kv in each.kvs
-        ):
-            if hash(kv.value) == written[kv.key]:
-                del words[kv.key]
-    words |= dict.fromkeys(kept, "deleted")
-    return await asyncio.to_thread(arranged, snapshot.manifest, words, folders)
+    tree = PrefixTree()
+    with opened_snapshot(snapshot) as database:
+        async with key_table(database) as keys:
+            async for page in keys.pages():
+                for kv in map(message_of, page):
+                    stored = len(kv.key) + len(kv.value)
+                    tree.add(kv.key, stored, 1, stored)
+            if client is None:
+                return BackupChanges(snapshot.manifest, (), {}, {}, tree.sizes(), is_compared=False)
+            async for key, old, new in unequal(keys.pages(), served_records(client), key_of):
+                if old is None or new is None:
+                    words[key] = "deleted" if old else "added"
+                elif message_of(old).value != message_of(new).value:
+                    words[key] = "changed"
+    return await asyncio.to_thread(arranged, snapshot.manifest, words, tree.sizes())
 
 
 def arranged(
@@ -243,18 +237,6 @@ def arranged(
     counts = {prefix: Counter(word for _, word in own) for prefix, own in groups.items()}
     worst_first = sorted(counts.items(), key=lambda each: [-each[1][word] for word in KINDS])
     return BackupChanges(manifest, changes, groups, dict(worst_first), folders)
-
-
-def contents_of(snapshot: BackupInput) -> tuple[dict[bytes, tuple[int, int]], list[PrefixSize]]:
-    """The revision and a hash of the value of each key, and the largest prefixes."""
-    kept, sizes, tree = {}, {}, PrefixTree()
-    with opened_snapshot(snapshot) as database:
-        for kv in (kv for kv in live_keys(database) if kv.key):
-            kept[kv.key] = kv.mod_revision, hash(kv.value)
-            sizes[kv.key] = len(kv.key) + len(kv.value)
-    for key in sorted(sizes):
-        tree.add(key, sizes[key], 1, sizes[key])
-    return kept, list(tree.sizes())
 
 
 def grouped(changes: Sequence[KeyChange], depth: int = 2) -> dict[bytes, list[KeyChange]]:
