@@ -4,9 +4,12 @@ are stable."""
 from __future__ import annotations
 
 import json
+import sys
+from collections.abc import Mapping
 from dataclasses import fields, is_dataclass
 from datetime import datetime
 from enum import Enum
+from itertools import batched
 from typing import TYPE_CHECKING, Any
 
 from msgspec import Struct
@@ -36,6 +39,17 @@ if TYPE_CHECKING:  # most commands that import this module need neither plans no
 
 def dump(document: object) -> str:
     return json.dumps(document, indent=2, default=plain)
+
+
+def print_long(document: Mapping[str, Any], name: str) -> None:
+    """Print what `dump` would, but make the items of the list `name` only when it is their turn."""
+    before, _, after = dump({**document, name: None}).partition(f'\n  "{name}": null')
+    sys.stdout.write(f'{before}\n  "{name}": [')
+    separator = ""
+    for some in batched(document[name], 100, strict=False):
+        sys.stdout.write(separator + dump(some)[1:-2].replace("\n", "\n  "))
+        separator = ","
+    print("\n  ]" if separator else "]", after, sep="", flush=True)
 
 
 def line(document: object) -> str:

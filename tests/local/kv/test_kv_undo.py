@@ -109,7 +109,7 @@ async def test_no_change_after_the_question_is_overwritten(
         monkeypatch.setattr(KeyUndo, "_watch", late)
     work = await undo(client, before, meanwhile)
     assert await present(client) == {"back": "3", "changed": "3", "created": "3", "plain": "1"}
-    assert work.undone == {b"/u/plain"} and len(work.kept) == 5
+    assert work.undone == 1 and len(work.kept) == 5
 
 
 async def test_keys_get_their_lease_back_or_are_left_out_if_it_has_ended(
@@ -122,7 +122,7 @@ async def test_keys_get_their_lease_back_or_are_left_out_if_it_has_ended(
     await client.leases.revoke(leases["ended"])
     work = await undo(client, before, lambda: client.leases.revoke(leases["ends"]))
     assert [each.lease async for each in client.kv.scan("/u/")] == [leases["alive"].id]
-    assert (work.plan.expired[0].key, work.expired) == (b"/u/ended", [b"/u/ends"])
+    assert (*work.plan.expired, work.expired) == (b"/u/ended", [b"/u/ends"])
     await undo(client, before, lambda: asyncio.sleep(0), drop_leases=True)
     assert [each.lease async for each in client.kv.scan("/u/")] == [leases["alive"].id, 0, 0]
 
@@ -151,7 +151,7 @@ async def test_a_value_that_fits_no_transaction_is_named_and_holds_up_no_other(
     before = await write(client, small="1")
     await client.kv.delete("/u/", prefix=True)
     work = await undo(client, before, lambda: asyncio.sleep(0))
-    assert list(work.left_out.values()) == [[b"/u/large"]] and work.undone == {b"/u/small"}
+    assert list(work.left_out.values()) == [[b"/u/large"]] and work.undone == 1
 
 
 async def test_large_values_and_a_lost_answer_do_not_stop_it(
@@ -171,9 +171,7 @@ async def test_large_values_and_a_lost_answer_do_not_stop_it(
 
     monkeypatch.setattr(client.kv, "txn", loses_an_answer)
     work = await undo(client, before, lambda: asyncio.sleep(0))
-    assert (
-        list(await present(client)) == ["a", "b", "c"] and len(work.undone) == 3 and not work.kept
-    )
+    assert list(await present(client)) == ["a", "b", "c"] and work.undone == 3 and not work.kept
 
 
 async def test_after_ctrl_c_it_names_the_command_that_continues(

@@ -25,6 +25,7 @@ from etcdpilot.console.selecting.cluster_selection import Callback, NoClusterFil
 from etcdpilot.console.selecting.endpoints import ClusterOptions
 from etcdpilot.console.selecting.invocation import Invocation
 from etcdpilot.console.text import clean
+from etcdpilot.files.atomic_writes import NO_ROOM
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import EtcdpilotError, Refused, SpecError
 from etcdpilot.model.spec.cluster import ClientAccess
@@ -341,6 +342,8 @@ def opened_snapshot(snapshot: BackupInput) -> Iterator[BoltFile]:
             database.require_whole()
             yield database
     except OSError as error:
+        if error.errno in NO_ROOM:  # for the sorted keys
+            raise
         raise SpecError(f"{name} cannot be read.", why=error.strerror or str(error)) from None
     except Corrupt as error:
         remedy = Remedy(

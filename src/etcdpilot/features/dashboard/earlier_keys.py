@@ -25,6 +25,7 @@ from etcdpilot.console.recovery.store_selection import opened_snapshot
 from etcdpilot.etcd.errors import Compacted
 from etcdpilot.features.dashboard.charts import time_of
 from etcdpilot.features.dashboard.pieces import local, some_keys
+from etcdpilot.libs.spooled_list import SpooledList
 from etcdpilot.model.advice import Command
 from etcdpilot.model.errors import SpecError
 from etcdpilot.model.moments import LATEST, PastMoment
@@ -32,7 +33,7 @@ from etcdpilot.model.units import time_text
 from etcdpilot.observing.probes.served_records import RecordPages, as_records, served_records
 from etcdpilot.workflows.context.backup_stores import keyring_of
 from etcdpilot.workflows.keys.backup_keys import sorted_keys
-from etcdpilot.workflows.keys.undo_writes import header_for, plan_undo
+from etcdpilot.workflows.keys.undo_writes import Reversal, header_for, plan_undo
 
 if TYPE_CHECKING:
     from etcdpilot.backups.keyring import Keyring
@@ -146,7 +147,7 @@ async def offer_to_take_back(
         include_leased=True,
         only_keys=saved,
     )
-    own, of_others = [], []
+    own, of_others = SpooledList(Reversal), []
     for each in plan.reversals:
         if fingerprint(each.now) == successors.get(each.key):
             own.append(each)
@@ -155,7 +156,7 @@ async def offer_to_take_back(
     notes = ["Only the keys that you have changed."]
     if of_others:
         notes.append(f"Left alone, because others have changed them since: {some_keys(of_others)}.")
-    return UndoOffer(replace(plan, reversals=tuple(own)), tuple(notes), None)
+    return UndoOffer(replace(plan, reversals=own), tuple(notes), None)
 
 
 def save_replaced(plan: UndoPlan, cluster: WatchedCluster) -> Path:

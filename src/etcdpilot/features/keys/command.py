@@ -25,6 +25,8 @@ from etcdpilot.features.keys.export_commands import diff, export
 from etcdpilot.features.keys.import_command import import_
 from etcdpilot.features.keys.undo_command import undo
 from etcdpilot.files.user_files import STANDARD_INPUT, read_bytes, read_text
+from etcdpilot.libs.key_value import KeyValue
+from etcdpilot.libs.spooled_list import SpooledList
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import Refused, SpecError
 from etcdpilot.model.inputs import FLANNEL_NETWORK, FLANNEL_PREFIX, KEY_VALUE
@@ -109,13 +111,13 @@ async def show_keys(
 
     count, shown = 0, {"secrets": secrets, "keys_only": wanted.keys_only}
     async with reading as found:
-        documents: list[dict[str, Any]] = []
+        kvs = SpooledList(KeyValue)  # after an error, no part of a document may be printed
         async for page in found.pages:
             count += len(page)
             if value_end is not None:
                 sys.stdout.buffer.writelines(kv.value + value_end for kv in page)
             elif call.wants_json:
-                documents += (views.key_document(kv, **shown) for kv in page)
+                kvs.extend(page)
             elif page:
                 click.echo("\n".join(line for kv in page for line in views.key_lines(kv, **shown)))
     if value_end is not None:
@@ -124,11 +126,11 @@ async def show_keys(
         more = {"more": True} if count < found.count else {}
         answer = {
             "header": header_document(found.header),
-            "kvs": documents,
+            "kvs": (views.key_document(kv, **shown) for kv in kvs),
             **more,
             "count": found.count,
         }
-        click.echo(document.dump(answer))
+        document.print_long(answer, "kvs")
     return count
 
 

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import asyncio
 import sys
-from collections import Counter
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
+from itertools import batched, islice
 from pathlib import Path
 from typing import TYPE_CHECKING
 
@@ -90,7 +90,7 @@ def undo(
     past = PastState(where, at, backup, ignore_hash)
     work, saved = asyncio.run(carry_out(past, only(names, "undo"), revision or 0, options, dry_run))
     if where.call.wants_json:
-        click.echo(documents.dump(undo_document(work, dry_run) | {"saved": saved}))
+        show_document(work, dry_run, saved)
     elif work.plan.reversals and not dry_run:
         show_result(work, saved)
     sys.exit(1 if work.left_out else 0)
@@ -115,7 +115,7 @@ async def carry_out(
 
     def how_to_continue() -> Remedy:
         again = repetition(past, prefix, revision, earlier, options)
-        done = f"{len(work.undone)} of {plural(len(plan.reversals), 'key')} were changed."
+        done = f"{work.undone} of {plural(len(plan.reversals), 'key')} were changed."
         go_on = Remedy(f"{done} To continue:", again)
         return Remedy(way_back(plan.prefix, plan.revision, saved) if saved else None, go_on)
 
@@ -126,8 +126,7 @@ async def carry_out(
         if past.backup and click.get_current_context().meta.get(SPARES_KUBERNETES):
             refuse_objects(plan, past.backup)
         if call.prints_text or not (dry_run or call.yes):
-            lines = plan_lines(plan, None if dry_run else MOST_SHOWN)
-            click.echo("\n".join(lines), err=call.wants_json)
+            show_plan(plan, None if dry_run else MOST_SHOWN, err=call.wants_json)
         work = KeyUndo(client, plan, lambda done: counter.show(done, len(plan.reversals)))
         try:
             if plan.reversals and not dry_run:
@@ -196,32 +195,32 @@ async def planned(
         return await plan_undo(client, prefix, earlier, only_keys=None, **options), reached
 
 
-def plan_lines(plan: UndoPlan, most: int | None) -> list[str]:
+def show_plan(plan: UndoPlan, most: int | None, *, err: bool) -> None:
+    for lines in batched(plan_lines(plan, most), 1000, strict=False):
+        click.echo("\n".join(lines), err=err)
+
+
+def plan_lines(plan: UndoPlan, most: int | None) -> Iterator[str]:
     from etcdpilot.features.keys.views import difference_text
     from etcdpilot.workflows.keys.undo_writes import LEASED
 
-    differences = [each.difference for each in plan.reversals]
-    counts = Counter(each.change.value for each in differences)
-    lines: list[str] = []
-    for kind in EFFECTS:  # so that thousands of one kind do not hide the others
-        own = [each for each in differences if each.change.value == kind]
-        lines += map(difference_text, own[:most])
-        if most is not None and len(own) > most:
-            lines.append(f"… and {len(own) - most} more {EFFECTS[kind]}. --dry-run shows all.")
+    counts = plan.counts
+    for kind, effect in EFFECTS.items():  # so that thousands of one kind do not hide the others
+        shown = min(counts[kind], most or counts[kind])
+        yield from (difference_text(each.difference) for each in islice(plan.of_kind(kind), shown))
+        if counts[kind] > shown:
+            yield f"… and {counts[kind] - shown} more {effect}. --dry-run shows all."
     totals = [f"{counts[kind]} {effect}" for kind, effect in EFFECTS.items()]
-    lines.append("    ".join(totals) if differences else "Nothing to undo.")
+    yield "    ".join(totals) if counts else "Nothing to undo."
     if plan.expired:
-        names = some_of([each.key for each in plan.expired])
-        lines.append(
-            f"! Left out, because their lease has ended: {names}. --drop-leases writes them."
-        )
+        names = some_of(plan.expired)
+        yield f"! Left out, because their lease has ended: {names}. --drop-leases writes them."
     if plan.leased:
-        lines.append(f"! {LEASED}: {some_of(plan.leased)}. --include-leased changes them.")
-    return lines
+        yield f"! {LEASED}: {some_of(plan.leased)}. --include-leased changes them."
 
 
 def show_result(work: KeyUndo, saved: Path | None) -> None:
-    click.echo(f"{plural(len(work.undone), 'key')} changed")
+    click.echo(f"{plural(work.undone, 'key')} changed")
     for why, keys in work.left_out.items():
         click.echo(f"! {why}: {some_of(keys)}")
     if work.undone:
@@ -251,17 +250,19 @@ def some_of(keys: Sequence[bytes]) -> str:
     return ", ".join(map(printable, keys[:10])) + more
 
 
-def undo_document(work: KeyUndo, dry_run: bool) -> dict[str, object]:
+def show_document(work: KeyUndo, dry_run: bool, saved: Path | None) -> None:
     from etcdpilot.features.keys.views import difference_document
 
     plan = work.plan
-    return {
+    document = {
         "revision": plan.revision,
-        "differences": [difference_document(each.difference) for each in plan.reversals],
+        "differences": (difference_document(each.difference) for each in plan.reversals),
         "done": not dry_run,
-        "changed": len(work.undone),
+        "changed": work.undone,
         "kept": [printable(each) for each in work.kept],
         "leased": [printable(each) for each in plan.leased],
         "too_large": [printable(each) for each in work.too_large],
-        "lease_ended": [printable(key) for key in (*(x.key for x in plan.expired), *work.expired)],
+        "lease_ended": [printable(key) for key in (*plan.expired, *work.expired)],
+        "saved": saved,
     }
+    documents.print_long(document, "differences")

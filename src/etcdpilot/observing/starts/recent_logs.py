@@ -3,6 +3,7 @@
 from bisect import bisect_left
 from collections.abc import Collection, Sequence
 from datetime import datetime, timedelta
+from itertools import takewhile
 
 from etcdpilot.catalog.log_summary import LogSummary, safe_line
 from etcdpilot.catalog.lookup import MessageKind
@@ -11,6 +12,7 @@ from etcdpilot.hosts.scripts.uninstall import END_OF_LOG
 from etcdpilot.libs.log_formats import LogTime, parse_record, parse_time, unwrap
 from etcdpilot.model.reports.logs import LogEvent
 from etcdpilot.model.reports.member_blocks import LogExcerpt
+from etcdpilot.observing.starts.log_endings import SERVES
 from etcdpilot.observing.starts.log_excerpts import TimedText, warnings_of
 
 KILLED = ("status=9/KILL", "Failed with result 'signal'.")
@@ -68,12 +70,18 @@ def present_warnings(
 
     `gone` has the IDs of the members that are down. All their peers keep saying so.
     """
-    timed: list[TimedText] = []
-    for line in last_hour(lines[-MOST_WEIGHED:], now + ahead, JUST_NOW):
-        if not any(member_id in line for member_id in gone):
-            at = last_time([line], now)
-            timed.append((unwrap(line).text, at and at - ahead))
-    return warnings_of(timed, now)
+
+    def timed(line: str) -> TimedText:
+        at = last_time([line], now)
+        return unwrap(line).text, at and at - ahead
+
+    recent = last_hour(lines[-MOST_WEIGHED:], now + ahead, JUST_NOW)
+    others = [line for line in recent if not any(member_id in line for member_id in gone)]
+    # The many lines of a start are weighed only if they are to be shown.
+    since_serving = list(takewhile(lambda line: not SERVES.search(line), reversed(others)))
+    if not warnings_of(map(timed, reversed(since_serving)), now):
+        return None
+    return warnings_of(map(timed, others), now)
 
 
 def without_own_kills(lines: Sequence[str]) -> list[str]:

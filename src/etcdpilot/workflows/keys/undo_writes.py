@@ -7,7 +7,8 @@ again is missing as before. So a watch runs meanwhile, and such a key is left ou
 from __future__ import annotations
 
 import asyncio
-from collections.abc import AsyncIterator, Awaitable, Callable, Container, Sequence
+from collections import Counter, deque
+from collections.abc import AsyncIterator, Awaitable, Callable, Container, Iterator, Sequence
 from copy import replace
 from dataclasses import dataclass, field
 from enum import Enum
@@ -23,6 +24,7 @@ from etcdpilot.hosts.concurrency import cancel_all
 from etcdpilot.libs.key_value import KeyValue
 from etcdpilot.libs.snapshot.records import key_of
 from etcdpilot.libs.sorted_pages import unequal
+from etcdpilot.libs.spooled_list import SpooledList
 from etcdpilot.model.errors import ClusterFailed
 from etcdpilot.model.etcd.answers import EventType, Header, TxnResult
 from etcdpilot.observing.probes.served_records import RecordPages, as_served, served_records
@@ -94,9 +96,17 @@ class UndoPlan(Struct, frozen=True):
 
     prefix: bytes
     revision: int
-    reversals: tuple[Reversal, ...]
-    expired: tuple[Reversal, ...]
+    reversals: SpooledList[Reversal]
+    expired: tuple[bytes, ...]
     leased: tuple[bytes, ...]
+
+    @property
+    def counts(self) -> Counter[str]:
+        """Count the reversals by the value of their `DifferenceKind`."""
+        return Counter(each.difference.change.value for each in self.reversals)
+
+    def of_kind(self, kind: str) -> Iterator[Reversal]:
+        return (each for each in self.reversals if each.difference.change.value == kind)
 
 
 async def plan_undo(
@@ -109,13 +119,13 @@ async def plan_undo(
     include_leased: bool = False,
     only_keys: Container[bytes] | None = None,
 ) -> UndoPlan:
-    """Plan the way back to the `earlier` keys. Only the keys that differ stay in memory.
+    """Plan the way back to the `earlier` keys. Only the keys that differ are kept.
 
     With `only_keys`, all other keys below the prefix stay as they are.
     """
     revision = (await header_for(client, prefix)).revision
     is_alive = {0: True}
-    reversals, expired, leased = [], [], []
+    reversals, expired, leased = SpooledList(Reversal), [], []
     async for key, now, then in unequal(served_records(client, prefix, revision), earlier, key_of):
         if (only_missing and now) or (only_keys is not None and key not in only_keys):
             continue
@@ -134,8 +144,8 @@ async def plan_undo(
         elif drop_leases:
             reversals.append(replace(each, earlier=replace(each.earlier, lease=0)))
         else:
-            expired.append(each)
-    return UndoPlan(prefix, revision, tuple(reversals), tuple(expired), tuple(leased))
+            expired.append(each.key)
+    return UndoPlan(prefix, revision, reversals, tuple(expired), tuple(leased))
 
 
 async def header_for(client: CoreClient, prefix: bytes) -> Header:
@@ -156,11 +166,12 @@ class KeyUndo:
     client: CoreClient
     plan: UndoPlan
     progress: Callable[[int], None] = lambda done: None
-    undone: set[bytes] = field(default_factory=set)
+    undone: int = 0
     kept: list[bytes] = field(default_factory=list)
     expired: list[bytes] = field(default_factory=list)
     too_large: list[bytes] = field(default_factory=list)
-    _created: dict[bytes, int] = field(default_factory=dict)  # by this, with the revision
+    # The keys that this has created, by revision, until the watch has got that far.
+    _created: deque[tuple[int, list[bytes]]] = field(default_factory=deque)
     _deleted: dict[bytes, int] = field(default_factory=dict)  # the first deletion since the plan
     _watched: int = 0
     _most: int = MOST_KEYS
@@ -180,33 +191,46 @@ class KeyUndo:
         watching = asyncio.create_task(self._watch())
         try:
             await agree()
-            left = self.plan.reversals
-            at = 0
-            while at < len(left):
+            done = 0
+            for chunk in self._chunks():
                 if watching.done():
                     watching.result()
-                chunk = first_chunk(left[at : at + self._most])
                 await self._write(chunk)
-                at += len(chunk)
-                self.progress(at)
-            await self._delete_again(watching)
+                await self._delete_again()
+                done += len(chunk)
+                self.progress(done)
+            await self._wait_for(watching)
+            await self._delete_again()
         finally:
             await cancel_all(watching)
 
+    def _chunks(self) -> Iterator[list[Reversal]]:
+        """Divide the plan into transactions of the size that etcd has accepted so far."""
+        chunk: list[Reversal] = []
+        size = 0
+        for each in self.plan.reversals:
+            own = 3 * len(each.key) + (len(each.earlier.value) if each.earlier else 0)
+            if chunk and (len(chunk) >= self._most or size + own > MOST_BYTES):
+                yield chunk
+                chunk, size = [], 0
+            chunk.append(each)
+            size += own
+        yield chunk
+
     async def _watch(self) -> None:
-        missing = {each.key for each in self.plan.reversals if each.now is None}
-        if not missing:
+        if all(each.now for each in self.plan.reversals):
             return
         start = self.plan.revision + 1
         async with self.client.watch(self.plan.prefix, prefix=True, start_revision=start) as events:
             async for event in events:
-                if event.type is EventType.DELETE and event.kv.key in missing:
+                if event.type is EventType.DELETE:
                     self._deleted.setdefault(event.kv.key, event.revision)
                 self._watched = event.revision
 
     async def _write(self, chunk: Sequence[Reversal]) -> None:
-        self.kept += [each.key for each in chunk if each.key in self._deleted]
-        chunk = [each for each in chunk if each.key not in self._deleted]
+        gone = {each.key for each in chunk if each.now is None} & self._deleted.keys()
+        self.kept += sorted(gone)
+        chunk = [each for each in chunk if each.key not in gone]
         if not chunk:
             return
         try:
@@ -223,14 +247,17 @@ class KeyUndo:
             await self._write(chunk[:half])
             await self._write(chunk[half:])
             return
+        created = []
         for each, result in zip(chunk, answer.results, strict=True):
             assert isinstance(result, TxnResult)
             if result.succeeded and each.now is None:
-                self._created[each.key] = answer.header.revision
+                created.append(each.key)
             if result.succeeded or is_same(writes.found_key(result.results[0]), each.earlier):
-                self.undone.add(each.key)
+                self.undone += 1
             else:
                 self.kept.append(each.key)
+        if created:
+            self._created.append((answer.header.revision, created))
 
     async def _transact(self, operations: Sequence[Txn]) -> TxnResult:
         """The conditions make it safe to send them again."""
@@ -241,11 +268,10 @@ class KeyUndo:
                 await asyncio.sleep(PAUSE_SECONDS)
         return await self.client.kv.txn((), operations, timeout=CALL_SECONDS)
 
-    async def _delete_again(self, watching: asyncio.Task[None]) -> None:
-        """The keys whose deletion the watch has told only after they were written."""
+    async def _wait_for(self, watching: asyncio.Task[None]) -> None:
+        """Wait until the watch has told of all keys that this has created."""
         end = asyncio.get_running_loop().time() + WATCH_SECONDS
-        last = max(self._created.values(), default=0)
-        while self._watched < last:
+        while self._created and self._watched < self._created[-1][0]:
             if watching.done():
                 watching.result()
             if asyncio.get_running_loop().time() > end:
@@ -253,20 +279,16 @@ class KeyUndo:
                     "etcd's watch did not report what others have changed meanwhile."
                 )
             await asyncio.sleep(0.01)
-        for key, revision in self._created.items():
-            if self._deleted.get(key, revision) < revision:
-                await self._transact([Txn((at_revision(key, revision),), (Delete(key),))])
-                self.undone.remove(key)
-                self.kept.append(key)
 
-
-def first_chunk(reversals: Sequence[Reversal]) -> Sequence[Reversal]:
-    size = 0
-    for count, each in enumerate(reversals):
-        size += 3 * len(each.key) + (len(each.earlier.value) if each.earlier else 0)
-        if count and size > MOST_BYTES:
-            return reversals[:count]
-    return reversals
+    async def _delete_again(self) -> None:
+        """Delete the keys whose deletion the watch has told only after they were written."""
+        while self._created and self._created[0][0] <= self._watched:
+            revision, keys = self._created.popleft()
+            for key in keys:
+                if self._deleted.get(key, revision) < revision:
+                    await self._transact([Txn((at_revision(key, revision),), (Delete(key),))])
+                    self.undone -= 1
+                    self.kept.append(key)
 
 
 def at_revision(key: bytes, revision: int) -> If:

@@ -6,6 +6,7 @@ import asyncio
 import math
 from collections import Counter
 from collections.abc import Iterator, Mapping, Sequence
+from itertools import chain, islice
 from typing import TYPE_CHECKING, Any
 
 from etcdpilot.console.text import printable
@@ -167,16 +168,18 @@ def offer_document(offer: UndoOffer) -> dict[str, Any]:
     return {
         "approve": offer.token,
         "revision": plan.revision,
-        "counts": {**dict.fromkeys(EFFECTS, 0), **Counter(map(effect_of, plan.reversals))},
+        "counts": {**dict.fromkeys(EFFECTS, 0), **plan.counts},
         "lease_ended": len(plan.expired),
         "notes": offer.notes,
-        "keys": [{"key": printable(x.key), "change": effect_of(x)} for x in plan.reversals[:SHOWN]],
+        "keys": [
+            {"key": printable(x.key), "change": effect_of(x)} for x in islice(plan.reversals, SHOWN)
+        ],
     }
 
 
 def offer_view(visit: Visit, offer: UndoOffer) -> Html:
     plan = offer.plan
-    counts = Counter(map(effect_of, plan.reversals))
+    counts = plan.counts
     totals = [
         label(kind, f"{counted(counts[effect], 'key')} to {words}")
         for effect, (kind, words) in EFFECTS.items()
@@ -202,7 +205,7 @@ def expired_view(visit: Visit, plan: UndoPlan) -> Html | None:
     if not plan.expired:
         return None
     if wish_of(visit).change:
-        return keys_notice("Left out, because the lease has ended", [x.key for x in plan.expired])
+        return keys_notice("Left out, because the lease has ended", plan.expired)
     text = (
         f"{counted(len(plan.expired), 'key is', 'keys are')} left out, because the lease has ended."
     )
@@ -233,10 +236,10 @@ def approval(visit: Visit, offer: UndoOffer, counts: Counter[str]) -> Html:
 def keys_view(visit: Visit, plan: UndoPlan) -> Html:
     """What loses something comes first."""
     skipped, show = visit.number("skip"), visit.text("show")
-    ordered = sorted(plan.reversals, key=lambda each: (each.earlier is not None, each.now is None))
-    rows = [key_cells(each, show) for each in ordered[skipped : skipped + SHOWN]]
-    has_more = skipped + SHOWN < len(ordered)
-    caption = f"Keys {skipped + 1:,} to {skipped + len(rows):,} of {len(ordered):,}"
+    ordered = chain.from_iterable(map(plan.of_kind, reversed(EFFECTS)))
+    rows = [key_cells(each, show) for each in islice(ordered, skipped, skipped + SHOWN)]
+    has_more = skipped + SHOWN < len(plan.reversals)
+    caption = f"Keys {skipped + 1:,} to {skipped + len(rows):,} of {len(plan.reversals):,}"
     values = None if show else actions(button("Show the values", same_page(visit, show="values")))
     more = (
         actions(button("Next keys", same_page(visit, skip=skipped + SHOWN))) if has_more else None
@@ -278,7 +281,7 @@ async def carry_out(visit: Visit, form: Mapping[str, str]) -> Page:
         failure = error
     cluster.questions.forget_all()
     if work.undone:
-        what = f"{counted(len(work.undone), 'key was', 'keys were')} reverted in the dashboard"
+        what = f"{counted(work.undone, 'key was', 'keys were')} reverted in the dashboard"
         cluster.writer.did("keys", what)
     body = joined(result_view(visit, work, saved.name, failure))
     return Page(TITLE, [], None, fixed=body, is_answer=True, status=400 if failure else 200)
@@ -288,9 +291,9 @@ def result_view(
     visit: Visit, work: KeyUndo, change: str, failure: ClusterFailed | None
 ) -> Iterator[Html]:
     cluster, plan = visit.cluster, work.plan
-    is_whole = len(work.undone) == len(plan.reversals)
+    is_whole = work.undone == len(plan.reversals)
     verb = "brought back" if wish_of(visit).only_missing else "changed"
-    done = f"{len(work.undone):,} of {counted(len(plan.reversals), 'key')} {verb}."
+    done = f"{work.undone:,} of {counted(len(plan.reversals), 'key')} {verb}."
     yield notice("good" if is_whole else "warn", tag("strong", done), role="status")
     yield from (keys_notice(why, keys) for why, keys in work.left_out.items())
     if failure is not None:
