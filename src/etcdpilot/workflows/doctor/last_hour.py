@@ -54,15 +54,16 @@ async def recent_logs(evidence: ClusterEvidence, look: Look) -> ClusterEvidence:
     if look.is_for_repair and is_only_full:
         return evidence
     members = reached_members(look.context, evidence)
-    return replace(evidence, logs=await read_recent_logs(members, evidence, deep=look.is_deep))
+    return replace(evidence, logs=await read_recent_logs(members, evidence, look))
 
 
 async def read_recent_logs(
-    members: Sequence[ReachedMember], evidence: ClusterEvidence, *, deep: bool
+    members: Sequence[ReachedMember], evidence: ClusterEvidence, look: Look
 ) -> tuple[RecentLog, ...]:
     """Read the last hour of all members' logs at the same time, and return the events in each.
 
-    A member that works, and keeps logging a warning, also gets a block of evidence.
+    A member that works, and keeps logging a warning, also gets a block of evidence. A repair
+    shows no such blocks.
     """
     clocks = known_values((member.name, member.clock) for member in evidence.members)
     gone = [
@@ -74,10 +75,13 @@ async def read_recent_logs(
     async def read(member: ReachedMember, log: LogReader) -> RecentLog:
         location, run = member.place, member.run
         clock = clocks.get(location.name, 0)
-        recent = await read_recent(location.name, log, clock, deep=deep, gone=gone)
+        with_block = member.works and not look.is_for_repair  # failing ones are examined anyway
+        recent = await read_recent(
+            location.name, log, clock, deep=look.is_deep, gone=gone, with_block=with_block
+        )
         recent = await with_repetitions_confirmed(recent, log, clock, evidence)
-        if recent.block is None or not member.works:
-            return replace(recent, block=None)  # the others are examined anyway
+        if recent.block is None:
+            return recent
         from etcdpilot.observing.starts.failed_starts import block_of_host
 
         of_host = await block_of_host(run, location) if run else None
@@ -90,7 +94,13 @@ async def read_recent_logs(
 
 
 async def read_recent(
-    member: str, log: LogReader, clock: float, *, deep: bool, gone: Collection[str] = ()
+    member: str,
+    log: LogReader,
+    clock: float,
+    *,
+    deep: bool,
+    gone: Collection[str] = (),
+    with_block: bool = True,
 ) -> RecentLog:
     """Return the events of the last hour in one member's log, and why a part was not read.
 
@@ -108,7 +118,7 @@ async def read_recent(
         except TimeoutError:
             return replace(recent, gap="reading took too long; " + Command("doctor --deep"))
         lines, now = text.removesuffix("\n").split("\n"), datetime.now(UTC)
-        warnings = present_warnings(lines, now, ahead, gone)
+        warnings = present_warnings(lines, now, ahead, gone) if with_block else None
         block = MemberBlock(member, log=warnings) if warnings else None
         recent = RecentLog(member, events_in(member, lines, now, ahead), block=block)
         if len(last_hour(lines, now + ahead)) < most:
