@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 import tracemalloc
 from itertools import batched
 
@@ -9,7 +10,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from etcdpilot.features.keys.key_size_tree import PART, Branch
-from etcdpilot.features.keys.views import tree_blocks
+from etcdpilot.features.keys.views import tree_blocks, tree_json
 
 KEYS = st.sets(st.text("a-/z", min_size=1, max_size=6).map(str.encode))
 
@@ -30,6 +31,16 @@ def test_every_branch_counts_the_keys_below_it(keys, depth, prefix, in_a_page):
             check(below, [*path, name])
 
     check(root, [])
+
+
+def test_the_document_tells_keys_from_folders_at_the_deepest_level():
+    root = Branch()
+    root.add_keys([b'/a/"', b"/a/b/1", b"/a/b/2"], [1, 2, 3], b"", 2)
+    key = {"name": '/"', "keys": 1, "size": 1, "is_key": True, "below": []}
+    folder = {"name": "/b", "keys": 2, "size": 5, "is_key": False, "below": []}
+    top = {"name": "/a", "keys": 3, "size": 6, "is_key": False, "below": [key, folder]}
+    expected = {"name": "", "keys": 3, "size": 6, "is_key": False, "below": [top]}
+    assert "".join(tree_json(root, b"")) == json.dumps(expected, indent=2)
 
 
 def test_a_listing_needs_little_more_memory_than_the_names_of_its_keys():

@@ -244,7 +244,8 @@ def ls(where: KeyCluster, names: tuple[str, ...], depth: int, sizes: bool) -> No
 
     root = asyncio.run(look())
     if where.call.wants_json:
-        click.echo(document.dump(views.tree_document(root, prefix)))
+        sys.stdout.writelines(views.tree_json(root, prefix))
+        click.echo()
     else:
         for block in views.tree_blocks(root, prefix):
             click.echo(block)

@@ -4,6 +4,7 @@ for programs."""
 from __future__ import annotations
 
 import base64
+import json
 import sys
 import time
 from collections.abc import Iterator
@@ -160,15 +161,18 @@ def _rows(branch: Branch, indent: str) -> Iterator[tuple[str, tuple[str, str]]]:
             yield from _rows(below, indent + "  ")
 
 
-def tree_document(branch: Branch, name: bytes) -> dict[str, Any]:
-    below = [tree_document(each, part) for part, each in branch.below()]
-    return {
-        "name": printable(name),
-        "keys": branch.keys,
-        "size": branch.size,
-        "is_key": branch.own,
-        "below": below,
-    }
+def tree_json(branch: Branch, name: bytes, line_start: str = "\n") -> Iterator[str]:
+    """Yield the pieces of an indented document, which may be far larger than the memory."""
+    inner = line_start + "  "
+    yield (
+        f'{{{inner}"name": {json.dumps(printable(name))},{inner}"keys": {branch.keys},'
+        f'{inner}"size": {branch.size},{inner}"is_key": {"true" if branch.own else "false"},'
+        f'{inner}"below": ['
+    )
+    for number, (part, each) in enumerate(branch.below()):
+        yield f"{',' if number else ''}{inner}  "
+        yield from tree_json(each, part, inner + "  ")
+    yield f"{'' if branch.is_last else inner}]{line_start}}}"
 
 
 def difference_text(found: KeyDifference) -> str:
