@@ -148,7 +148,7 @@ def unlock(agreed: Plan, wanted: ClusterSpec, state: StateFolder) -> None:
     """Before the first step of a plan that signs: get the passphrase, and try outside signers. So
     no member is removed whose successor cannot get a certificate, and no key leaves the state
     unless a signer has it. Raises SpecError."""
-    if not any(each.step.signs or isinstance(each.step, ProbePeer) for each in agreed.steps):
+    if not any(step.signs or isinstance(step, ProbePeer) for step in agreed.bare_steps):
         return
     from etcdpilot.pki.private_keys import load_key
 
@@ -170,8 +170,8 @@ def require_signers(
     plan: Plan, wanted: ClusterSpec, state: StateFolder, *, has_new_host: bool = False
 ) -> None:
     """Raise SignerChanged if the plan needs an outside CA that the cluster file no longer has."""
-    rotates = any(isinstance(each.step, AdvanceCaRotation) for each in plan.steps)
-    signs = has_new_host or any(each.step.signs for each in plan.steps)
+    rotates = plan.has(AdvanceCaRotation)
+    signs = has_new_host or any(step.signs for step in plan.bare_steps)
     if rotates or not signs or state.rotation():
         return
     for name in state.authorities():

@@ -53,10 +53,6 @@ class ChartChanges:
         else:
             await self.retire(step)
 
-    async def confirm_lock(self) -> None:
-        if self.context.hosts.before_change is not None:
-            await self.context.hosts.before_change()
-
     async def existing(self, kind: KubeKind, name: str) -> KubeObject:
         if found := await self.api.get(kind, self.namespace, name):
             return found
@@ -96,7 +92,7 @@ class ChartChanges:
                 f"secret/{step.target} exists, and does not belong to {self.wanted.name}.",
                 remedy="Rename that Secret. Then run the same command again.",
             )
-        await self.confirm_lock()
+        await self.context.hosts.require_lock()
         copy = pods.head(self.wanted, kinds.SECRET.name, step.target)
         await self.api.apply(copy | {"data": source["data"]})
 
@@ -110,7 +106,7 @@ class ChartChanges:
         for port in items(service, "spec", "ports"):
             if target_of(port, old.pod) == client_port(old):
                 port["targetPort"] = CLIENT_PORT
-        await self.confirm_lock()
+        await self.context.hosts.require_lock()
         await self.api.replace(service)
 
     async def until_ready(self) -> None:
@@ -153,7 +149,7 @@ class ChartChanges:
         if "Delete" in part(found, "spec", "persistentVolumeClaimRetentionPolicy").values():
             kept = dict.fromkeys(("whenScaled", "whenDeleted"), "Retain")
             spec["persistentVolumeClaimRetentionPolicy"] = kept
-        await self.confirm_lock()
+        await self.context.hosts.require_lock()
         change = {"metadata": {"uid": found["metadata"]["uid"]}, "spec": spec}
         await self.api.patch(kinds.STATEFUL_SET, self.namespace, step.stateful_set, change)
         await self.until_gone(step)
@@ -196,5 +192,5 @@ class ChartChanges:
             "endpoints": [{"addresses": [ip], "hostname": host, "conditions": {"ready": True}}],
             "ports": [{"name": "client", "port": CLIENT_PORT}],
         }
-        await self.confirm_lock()
+        await self.context.hosts.require_lock()
         return await self.api.apply(alias)

@@ -53,6 +53,11 @@ async def lasting_failure(
 
 async def check_since(since: int, consumer: ConsumerSpec, host: ConsumerHost) -> str:
     """Return the script that checks, by its present settings, that it has worked since then."""
-    files = await host.look((consumer.file,), (consumer.file,)) if consumer.file else ()
-    settings = files[0].text if files else ""
+    settings = await text_on(host, consumer.file) if consumer.file else ""
     return f"export SINCE={since}\n{check_command(consumer, settings)}"
+
+
+async def text_on(host: ConsumerHost, path: str) -> str:
+    """Read a file of a consumer. It is empty if the file is missing."""
+    files = await host.look((path,), (path,))
+    return files[0].text if files else ""

@@ -80,7 +80,7 @@ async def write_and_reload(
 ) -> None:
     """The file `waiting` is there until the program works, so that an interrupted step is
     repeated."""
-    consumer = next(each for each in context.wanted.consumers if each.title == step.consumer)
+    consumer = context.consumer(step.consumer)
     # In a thread, because issuing RSA certificates can take a second.
     files = await asyncio.to_thread(
         files_of, KeyOwner.of_consumer(consumer), step.files, context, {}
@@ -165,7 +165,7 @@ async def update_kubeadm(step: UpdateKubeadm, context: StepContext) -> None:
     """From the text that is there now. The first one is kept in a file."""
     from etcdpilot.rendering.kubeadm_etcd_section import with_external_etcd
 
-    consumer = next(each for each in context.wanted.consumers if each.title == step.consumer)
+    consumer = context.consumer(step.consumer)
     access = ConsumerAccess(step.urls, *step.paths)
     async with open_consumer(consumer) as host:
         if before := await read_config(host.runner):

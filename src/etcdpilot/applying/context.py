@@ -20,6 +20,7 @@ from etcdpilot.model.plans.agreement import ComparedVoters
 from etcdpilot.model.plans.plans import PlannedStep
 from etcdpilot.model.spec.backups import StoreSpec
 from etcdpilot.model.spec.cluster import ClusterSpec
+from etcdpilot.model.spec.consumers import ConsumerSpec
 from etcdpilot.model.spec.files import FileToWrite
 from etcdpilot.model.state.installed import InstalledMember
 from etcdpilot.model.state.locks import Progress
@@ -93,6 +94,14 @@ class StepContext:
     def driver(self, name: str) -> Driver:
         return driver_of(self.wanted, name, self.hosts)
 
+    def consumer(self, title: str) -> ConsumerSpec:
+        return next(each for each in self.wanted.known_consumers if each.title == title)
+
+    @property
+    def steps(self) -> list[Step]:
+        """Return those of the present plan."""
+        return [each.step for each in self.planned]
+
     @property
     def rollout(self) -> Rollout:
         return self.recorded.rollout or Rollout(self.recorded.cluster_id)
@@ -163,12 +172,9 @@ class StepContext:
             voters = tuple(sorted({*self.recorded.member_ids, (name, member_id)}))
             self._write_identity(replace(self.recorded, member_ids=voters))
 
-    def switch_to_restored_cluster(self, restore: Restore) -> None:
-        """Switch to the identity of the restored cluster."""
-        self._write_identity(self.recorded.restored_as(restore))
-
-    def return_to_cluster(self, old: ReplacedCluster) -> None:
-        self._write_identity(self.recorded.restored_as(old))
+    def switch_to(self, cluster: Restore | ReplacedCluster) -> None:
+        """Switch to the identity of the restored cluster, or back to that of the replaced one."""
+        self._write_identity(self.recorded.restored_as(cluster))
 
     def _write_identity(self, recorded: RecordedState) -> None:
         identity = Identity(

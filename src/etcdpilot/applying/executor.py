@@ -129,7 +129,7 @@ class StepExecutor(StepContext):
         A plan is rolling if it restarts members. Only then are the members that it starts watched.
         """
         self.planned = plan.steps
-        steps = [each.step for each in plan.steps]
+        steps = plan.bare_steps
         if any(Trait.RESTARTS in step.traits or changes_running_member(step) for step in steps):
             self.to_start = []
             for step in steps:
@@ -139,7 +139,7 @@ class StepExecutor(StepContext):
 
     def finish(self) -> None:
         """Delete the record of the rollout at the end, if the plan changed running members."""
-        if any(changes_running_member(each.step) for each in self.planned):
+        if any(map(changes_running_member, self.steps)):
             self.record(None)
 
     async def execute(self, step: Step, show_wait: Callable[[str], None]) -> str:
@@ -204,7 +204,7 @@ class StepExecutor(StepContext):
             case CreateAuthorities():
                 return certificates.make_authorities(step, self)
             case IssueOperatorCertificate():
-                return rotation.issue_operator(step, self)
+                return rotation.issue_operator(self)
             case AdvanceCaRotation():
                 return rotation.advance(step, self)
             case RevokeCertificates():
@@ -365,6 +365,6 @@ class StepExecutor(StepContext):
             case DisarmNoSpace():
                 return space.disarm(step, self)
             case ProveWrite():
-                return space.prove_write(step, self)
+                return space.prove_write(self)
             case _:
                 assert_never(step)

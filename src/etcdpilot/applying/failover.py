@@ -2,7 +2,7 @@
 
 from contextlib import suppress
 
-from etcdpilot.applying.consumer_checks import check_since, until_it_works
+from etcdpilot.applying.consumer_checks import check_since, text_on, until_it_works
 from etcdpilot.applying.context import StepContext
 from etcdpilot.hosts.consumer_host import ConsumerHost, open_consumer
 from etcdpilot.model.advice import Command, Remedy
@@ -131,8 +131,7 @@ async def require_finished_restarts(program: str, context: StepContext) -> None:
         why = ""
         with suppress(HostFailed):  # the failover is there for hosts that are lost
             async with open_consumer(consumer) as host:
-                notes = await host.look((consumer.waiting,), (consumer.waiting,))
-                if any(note.text == RESTART_NEEDED for note in notes):
+                if await text_on(host, consumer.waiting) == RESTART_NEEDED:
                     why = await why_not_running(consumer, host, await host.clock() - LOST_SECONDS)
         if why:
             raise HostFailed(

@@ -148,7 +148,7 @@ def is_shared(name: str, connection: ClusterConnection) -> bool:
 
 async def data_proof(connection: ClusterConnection, observed: EtcdObservation) -> Proof:
     members = {
-        name: AnsweringMember(connection.client().at(connection.endpoints[name]), status)
+        name: AnsweringMember(connection.client_of(name), status)
         for name, status in observed.answers.items()
         if not is_shared(name, connection)
     }

@@ -40,6 +40,7 @@ from etcdpilot.model.errors import Busy, HostFailed, LockLost, NotInCharge, Refu
 from etcdpilot.model.state.locks import (
     CONTINUE,
     STOPPED,
+    UNCONFIRMED,
     Free,
     HeldBy,
     Holder,
@@ -437,7 +438,7 @@ def taken(holders: list[Holder], free: list[str]) -> LockLost:
 
 def unconfirmed(silent: list[str]) -> LockLost:
     return LockLost(
-        "This command could not confirm its lock on the cluster and has stopped. Nothing was changed after that.",
+        UNCONFIRMED,
         why=f"No answer from the hosts of: {', '.join(silent)}. Another etcdpilot may take over without them.",
         remedy="Start those hosts, then run the same command again: it continues from the current state.",
     )

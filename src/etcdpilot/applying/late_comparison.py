@@ -12,21 +12,18 @@ import asyncio
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 from copy import replace
-from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING
 
-from etcdpilot.applying.members import PATIENCE, entry_of, promote, remove
-from etcdpilot.applying.waits import time_for_data
+from etcdpilot.applying.members import entry_of, promote, remove, until_caught_up
 from etcdpilot.hosts.concurrency import cancel_all
 from etcdpilot.libs.identifiers import as_hex
 from etcdpilot.model.advice import Command, Remedy
-from etcdpilot.model.errors import ClusterFailed, VotersDiffer
+from etcdpilot.model.errors import VotersDiffer
 from etcdpilot.model.etcd.comparison import Difference, Digests
 from etcdpilot.model.plans.agreement import unread_refusal
 from etcdpilot.model.steps.member_steps import AddLearner, PromoteLearner, RemoveMember
 from etcdpilot.model.steps.step_facts import DataEffect, Trait, affected
-from etcdpilot.observing.clock import until
 from etcdpilot.observing.members.voter_keys import AskedMembers, ask_members
 
 if TYPE_CHECKING:
@@ -114,17 +111,7 @@ async def with_learner(
             return "it does not answer"
         return f"it is at revision {learner.status.revision} of {revision}"
 
-    def too_late(why: str) -> ClusterFailed:
-        """Build the error for a learner that has not caught up in time."""
-        return ClusterFailed(
-            f"{step.member} could not be promoted.",
-            why=f"{why}.",
-            remedy="It stays a learner, which is safe. Check its log, then run this again.",
-        )
-
-    more = partial(time_for_data, context)
-    show = context.showing(f"waiting until {step.member} has caught up: {{}}")
-    await until(has_caught_up, context.clock, PATIENCE, late=too_late, more=more, show=show)
+    await until_caught_up(step.member, has_caught_up, context)
     if step.member in asked.voters.answering:  # somebody else has promoted it
         return asked
     return replace(asked, voters=replace(asked.voters, learner=step.member))
@@ -167,12 +154,11 @@ def voters_differ(name: str, difference: Difference) -> VotersDiffer:
 
 def is_added_by_plan(name: str, context: StepContext) -> bool:
     """Tell whether the present plan adds this learner, so that it has copied the present voters."""
-    steps = (planned.step for planned in context.planned)
-    return any(isinstance(step, AddLearner) and step.member == name for step in steps)
+    return any(isinstance(step, AddLearner) and step.member == name for step in context.steps)
 
 
 def steps_after(step: Step, context: StepContext) -> list[Step]:
     """Return the steps that follow this one in the present plan."""
-    steps = [planned.step for planned in context.planned]
+    steps = context.steps
     position = next(number for number, each in enumerate(steps, 1) if each is step)
     return steps[position:]

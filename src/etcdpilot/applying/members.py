@@ -149,7 +149,7 @@ async def answering_voters(
     """Return the cluster API of each listed voter that answers, and follows a leader."""
     voters = {entry.id for entry in listed if not entry.is_learner}
     return [
-        connection.client().at(connection.endpoints[name]).cluster
+        connection.client_of(name).cluster
         for name, status in (await ask(connection)).answers.items()
         if status.member_id in voters and status.leader and name in connection.endpoints
     ]
@@ -214,8 +214,17 @@ async def promote(step: PromoteLearner, context: StepContext) -> None:
         context.remember_promoted(name, as_hex(entry.id))
         return ""
 
+    await until_caught_up(name, promoted, context)
+    # It votes at once, but answers linearizable reads only after it has received the change itself.
+    await answers((name,), context)
+
+
+async def until_caught_up(
+    name: str, lacking: Callable[[], Awaitable[str]], context: StepContext
+) -> None:
+    """Wait until this learner is `lacking` nothing. Raise ClusterFailed if that takes too long."""
+
     def not_promoted(why: str) -> ClusterFailed:
-        """Build the error for a learner that was not promoted in time."""
         return ClusterFailed(
             f"{name} could not be promoted.",
             why=f"{why}.",
@@ -224,9 +233,7 @@ async def promote(step: PromoteLearner, context: StepContext) -> None:
 
     more = partial(time_for_data, context)
     show = context.showing(f"waiting until {name} has caught up: {{}}")
-    await until(promoted, context.clock, PATIENCE, late=not_promoted, more=more, show=show)
-    # It votes at once, but answers linearizable reads only after it has received the change itself.
-    await answers((name,), context)
+    await until(lacking, context.clock, PATIENCE, late=not_promoted, more=more, show=show)
 
 
 def leader_of(observed: EtcdObservation, connection: ClusterConnection) -> ClusterService:
@@ -313,7 +320,7 @@ async def move_leader(step: MoveLeader, context: StepContext) -> None:
         return
     if Capability.MOVE_LEADER.is_missing_in(observed.answers[leading[0]].version):
         return  # it hands over when it is stopped
-    leader_client = context.connection.client().at(context.connection.endpoints[leading[0]])
+    leader_client = context.connection.client_of(leading[0])
     with suppress(UnknownOutcome):  # the leader is checked below
         await leader_client.maintenance.move_leader(successor.id)
 

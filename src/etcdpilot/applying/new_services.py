@@ -9,7 +9,6 @@ from etcdpilot.hosts.setup.service_trial import service_problem
 from etcdpilot.model.errors import ClusterFailed, HostFailed
 from etcdpilot.model.sentences import listed
 from etcdpilot.model.spec.files import FileToWrite
-from etcdpilot.model.state.membership import MemberState
 from etcdpilot.model.steps.adoption_steps import TryServices
 from etcdpilot.rendering.guard import guard_path
 from etcdpilot.rendering.options import initial_cluster, member_options
@@ -69,7 +68,7 @@ async def return_to_own_units(
 ) -> None:
     """Start the members that do not work with the units that they had. Else raise `failed`."""
     members = await context.membership()
-    down = (x for x in names if members.state_of(x) is not MemberState.VOTING)
+    down = (x for x in names if not members.is_voting(x))
     returning = tuple(name for name in down if name in context.own_units)
     if not returning:
         raise failed

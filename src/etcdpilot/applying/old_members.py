@@ -51,7 +51,7 @@ async def inspect_hosts(restore: Restore, context: StepContext) -> Hosts:
         except HostFailed, TimeoutError:
             return None
 
-    names = [member.name for member in (*context.wanted.members, *context.wanted.former)]
+    names = [member.name for member in context.wanted.machines]
     hosts = await gather_all(*map(inspect, names))
     return {name: host for name, host in zip(names, hosts, strict=True) if host is not None}
 
@@ -64,7 +64,7 @@ async def bar_lost_members(restore: Restore, context: StepContext) -> None:
     """
     if restore.started:
         return
-    names = (member.name for member in (*context.wanted.members, *context.wanted.former))
+    names = (member.name for member in context.wanted.machines)
     lost = (name for name in names if name in restore.lost)
     barred = (name for name in lost if plain_name(name) not in restore.members)
     await gather_all(*(context.driver(name).bar_old_data() for name in barred))

@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING
 from etcdpilot.etcd.cluster_connection import ClusterConnection, TlsCredentials
 from etcdpilot.etcd.errors import EtcdError
 from etcdpilot.etcd.transport.probe_deadlines import scaled
+from etcdpilot.hosts.concurrency import cancel_all
 from etcdpilot.model.errors import ClusterFailed
 from etcdpilot.state.directory import KeptPair
 
@@ -60,7 +61,5 @@ async def failure_with(own: TlsCredentials, like: ClusterConnection) -> EtcdErro
                 failure = failure or error
         return failure
     finally:
-        for each in calls:
-            each.cancel()
-        await asyncio.gather(*calls, return_exceptions=True)
+        await cancel_all(*calls)
         await trial.close()

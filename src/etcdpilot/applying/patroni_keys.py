@@ -1,13 +1,13 @@
 """Reads and changes Patroni's keys in etcd. patronictl could not, while Patroni is stopped."""
 
 import json
-from contextlib import suppress
 from typing import Any
 
 from etcdpilot.applying.context import StepContext
 from etcdpilot.etcd.api.txn import Delete, If, Put
 from etcdpilot.model.errors import ClusterFailed
 from etcdpilot.model.state.owed_restarts import PatroniKeys
+from etcdpilot.observing.installed.patroni_nodes import parse_object
 
 # They say who is, or may become, the primary. The new leader writes those that it needs again.
 OF_LEADERSHIP = ("leader", "sync", "failover", "failsafe")
@@ -25,18 +25,9 @@ async def read_keys(prefix: str, context: StepContext) -> PatroniKeys:
         leader_revision=leader.mod_revision if leader else 0,
         members=frozenset(x.removeprefix("members/") for x in keys if x.startswith("members/")),
         has_config=config is not None,
-        is_paused=config is not None and is_paused(parse_config(config.value)),
+        is_paused=config is not None and is_paused(parse_object(config.value)),
         system_id=system.value.decode(errors="replace") if system else "",
     )
-
-
-def parse_config(value: bytes) -> dict[str, Any]:
-    """Parse the dynamic configuration. As for Patroni, a damaged one is empty."""
-    with suppress(ValueError):
-        config = json.loads(value)
-        if isinstance(config, dict):
-            return config
-    return {}
 
 
 def is_paused(config: dict[str, Any]) -> bool:
@@ -59,7 +50,7 @@ async def set_pause(prefix: str, context: StepContext, *, paused: bool) -> None:
     kv, key = context.connection.client().kv, f"{prefix}/config"
     for _ in range(ATTEMPTS):
         stored = await kv.get(key, timeout=SECONDS)
-        config = parse_config(stored.value) if stored else {}
+        config = parse_object(stored.value) if stored else {}
         if stored is None or not config or is_paused(config) == paused:
             return
         config.pop("pause", None)

@@ -45,10 +45,6 @@ LOCK_SECONDS = 90.0  # a restored leader key that is not deleted lasts 30 s by d
 AGAIN_SECONDS = 0.5
 
 
-def consumer_of(title: str, context: StepContext) -> ConsumerSpec:
-    return next(each for each in context.wanted.known_consumers if each.title == title)
-
-
 async def look(
     programs: Collection[str], context: StepContext
 ) -> tuple[list[PatroniCluster], list[UnreadHost]]:
@@ -88,7 +84,7 @@ async def stop(
     titles = [node.consumer for node in nodes]
     held = replace(held, stopped=tuple(dict.fromkeys((*held.stopped, *titles))))
     note_held(context.state, held)
-    hosts = [consumer_of(title, context) for title in titles]
+    hosts = [context.consumer(title) for title in titles]
     stops = (run(each, "stopping Patroni", stop_command(each)) for each in hosts)
     results = await asyncio.gather(*stops, return_exceptions=True)
     failures = {x: error for x, error in zip(titles, results, strict=True) if error is not None}
@@ -145,7 +141,7 @@ async def hold_cluster(
     stops = patroni_order.stops_before(cluster, leader, present, is_current=is_current)
     await stop(stops.patroni, held, context)
     for node in stops.postgres:
-        consumer = consumer_of(node.consumer, context)
+        consumer = context.consumer(node.consumer)
         async with open_consumer(consumer) as host:
             (settings,) = await host.look((consumer.file,), (consumer.file,))
         await run(consumer, "stopping PostgreSQL", stop_postgres_command(consumer, settings.text))
@@ -156,11 +152,11 @@ async def hold_cluster(
 
 
 def may_pause(cluster: PatroniCluster, context: StepContext) -> bool:
-    return all(consumer_of(node.consumer, context).pauses for node in cluster.nodes)
+    return all(context.consumer(node.consumer).pauses for node in cluster.nodes)
 
 
 async def note_pause(node: PatroniNode, context: StepContext, *, paused: bool) -> None:
-    consumer = consumer_of(node.consumer, context)
+    consumer = context.consumer(node.consumer)
     async with open_consumer(consumer) as host:
         await failover.note_on(host, consumer, context, paused=paused)
 
@@ -190,7 +186,7 @@ async def paused(
 
 async def look_again(cluster: PatroniCluster, context: StepContext) -> PatroniCluster:
     """Read the hosts that have answered once more. Raise HostFailed if one no longer does."""
-    hosts = [consumer_of(node.consumer, context) for node in cluster.nodes]
+    hosts = [context.consumer(node.consumer) for node in cluster.nodes]
     nodes = []
     for node in await look_at_patroni(hosts):
         if isinstance(node, UnreadHost):
@@ -227,9 +223,7 @@ async def restart(step: RestartPatroni, context: StepContext, *, only_held: bool
 
 def leave_unread(held: HeldPatroni, unread: list[UnreadHost], context: StepContext) -> None:
     """Record that no host of a held cluster answers, or forget it if they have other settings."""
-    titles = tuple(
-        x.consumer for x in unread if consumer_of(x.consumer, context).name in held.programs
-    )
+    titles = tuple(x.consumer for x in unread if context.consumer(x.consumer).name in held.programs)
     if titles:
         why = "None of its hosts can be read, so no leader key was deleted."
         note_held(context.state, replace(held, why_left=why, unread=titles))
@@ -330,7 +324,7 @@ class Restart:
 
     async def start(self, title: str) -> int:
         """Start or restart Patroni on one host. Return the time on that host before it."""
-        consumer = consumer_of(title, self.context)
+        consumer = self.context.consumer(title)
         self.context.show_wait(f"starting {title}")
         async with open_consumer(consumer) as host:
             since = await host.clock()
@@ -341,7 +335,7 @@ class Restart:
 
     async def until_it_leads(self, first: PatroniNode) -> None:
         """Wait until this node is the primary, and has the lock. Raise HostFailed if it is late."""
-        context, consumer = self.context, consumer_of(first.consumer, self.context)
+        context, consumer = self.context, self.context.consumer(first.consumer)
         deadline = context.clock.monotonic() + LOCK_SECONDS
         while context.clock.monotonic() < deadline:
             keys = await read_keys(first.prefix, context)
@@ -367,7 +361,7 @@ class Restart:
 
     async def check(self, title: str, since: int) -> None:
         """Wait until a Patroni that was started reaches etcd, and record the outcome."""
-        consumer = consumer_of(title, self.context)
+        consumer = self.context.consumer(title)
         with self.leaving(title):
             async with open_consumer(consumer) as host:
                 check = await check_since(since, consumer, host)

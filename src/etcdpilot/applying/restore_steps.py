@@ -181,7 +181,7 @@ def replace_identity(restore: Restore, old: Hosts, context: StepContext) -> None
         located = replace(restore, is_elsewhere=False) if old else restore
         note_former(context.state, identity, context.clock.now().isoformat(), located)
     note_revision(context.state, restore)
-    context.switch_to_restored_cluster(restore)
+    context.switch_to(restore)
     context.connection.former_ids = former_ids(context.state)
     if restore.replaced is not None and not restore.replaced.holders:
         note_restore(context.state, replace(restore, replaced=None))
@@ -229,7 +229,7 @@ async def cancel(step: CancelRestore, context: StepContext) -> None:
     """
     restore = under_way(context.state)
     if restore is not None and (old := restore.replaced):
-        context.return_to_cluster(old)
+        context.switch_to(old)
         forget_former_since(context.state, old.cluster_id)
         context.connection.former_ids = former_ids(context.state)
     await gather_all(*(context.driver(name).clear() for name in step.members))

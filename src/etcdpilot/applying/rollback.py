@@ -23,7 +23,6 @@ from etcdpilot.model.errors import PLAN_AGAIN, ClusterFailed, HostFailed, StaleP
 from etcdpilot.model.etcd.versions import Version
 from etcdpilot.model.knowledge import Known
 from etcdpilot.model.spec.files import FileToWrite, Text
-from etcdpilot.model.state.membership import MemberState
 from etcdpilot.model.state.rollout import CORRECT_OR_RETRY, ChangedMember, PreviousFile
 from etcdpilot.model.steps.steps import WriteFiles
 from etcdpilot.observing.members.member_status import ask_only
@@ -152,7 +151,7 @@ async def require_others_running(names: tuple[str, ...], context: StepContext) -
     It may have had a fatal configuration, and without it, waiting for `names` may be in vain.
     """
     for name in sorted(context.wanted.names - set(names)):
-        if context.before_step.state_of(name) is not MemberState.VOTING:
+        if not context.before_step.is_voting(name):
             continue
         observed = await ask_only(context.connection, (name,))
         status = observed.status(name)
@@ -267,7 +266,7 @@ async def roll_back_one(name: str, context: StepContext) -> str:
     if obstacle := await restore_previous(name, context):
         return f"{name} was not rolled back: {obstacle}."
     membership = await context.membership()
-    if membership.state_of(name) is MemberState.VOTING:
+    if membership.is_voting(name):
         if not context.changed[name].process and name in context.to_start:
             return f"{name} has its previous files again."
         if membership.quorum.tolerance < 1 and not membership.quorum.is_complete:

@@ -15,7 +15,6 @@ from etcdpilot.model.errors import HostFailed, SpecError
 from etcdpilot.model.sentences import listed
 from etcdpilot.model.spec.cluster import ClusterSpec
 from etcdpilot.model.spec.rollout_watch_time import WATCH_VARIABLE, parse_watch
-from etcdpilot.model.state.membership import MemberState
 from etcdpilot.model.state.observation import HostObservation
 from etcdpilot.model.state.rollout import ChangedMember, digest_of
 from etcdpilot.model.steps.member_steps import StartLearner
@@ -47,7 +46,7 @@ async def inspect_unless_lost(name: str, context: StepContext) -> HostObservatio
     try:
         host = await context.driver(name).inspect()
     except HostFailed:
-        if (await context.membership()).state_of(name) is MemberState.VOTING:
+        if (await context.membership()).is_voting(name):
             raise
         return None
     # On a silent node, only the pod of a member that leaves can be inspected.

@@ -21,14 +21,14 @@ from etcdpilot.applying.trust import all_accept, all_refuse, all_show
 from etcdpilot.model.spec.cluster import ClusterSpec
 from etcdpilot.model.state.rotation import Rotation, RotationPhase
 from etcdpilot.model.state.serials import OPERATOR_OWNER
-from etcdpilot.model.steps.certificate_steps import AdvanceCaRotation, IssueOperatorCertificate
+from etcdpilot.model.steps.certificate_steps import AdvanceCaRotation
 from etcdpilot.observing.recorded_state import authority, authority_beside, operator, trust_digest
 from etcdpilot.state.directory import KeptPair, LockedState
 from etcdpilot.state.records import AUTHORITIES, NEXT_AUTHORITIES
 from etcdpilot.state.rotation_authorities import note_rotation, retire_authority
 
 
-async def issue_operator(step: IssueOperatorCertificate, context: StepContext) -> None:
+async def issue_operator(context: StepContext) -> None:
     pair, authorities = await issued_operator(context)
     record_issued(OPERATOR_OWNER, [pair.certificate.encode()], context.state, context.clock.now())
     await replace_operator(pair, authorities, context)

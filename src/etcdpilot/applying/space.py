@@ -27,7 +27,6 @@ from etcdpilot.model.steps.space_steps import (
     CompactHistory,
     DefragmentMember,
     DisarmNoSpace,
-    ProveWrite,
 )
 from etcdpilot.model.units import size
 from etcdpilot.observing.clock import until
@@ -62,8 +61,7 @@ async def compact(step: CompactHistory, context: StepContext) -> None:
         if not is_answer_lost(error):
             raise
         return
-    steps = (each.step for each in context.planned)
-    names = [each.member for each in steps if isinstance(each, DefragmentMember)]
+    names = [each.member for each in context.steps if isinstance(each, DefragmentMember)]
     await asyncio.gather(*(confirm_compaction(name, step.revision, context) for name in names))
 
 
@@ -73,7 +71,7 @@ async def confirm_compaction(name: str, revision: int, context: StepContext) -> 
     Each member compacts by itself, in the background. It refuses a repetition with `physical` only
     when that work is done.
     """
-    member = context.connection.client().at(context.connection.endpoints[name])
+    member = context.connection.client_of(name)
     try:
         await member.kv.compact(revision, physical=True, timeout=CONFIRMING_SECONDS)
     except Compacted:
@@ -90,8 +88,7 @@ async def defragment(step: DefragmentMember, context: StepContext) -> None:
     require_member(step.member, before, context)
     limit = LEAST_SECONDS + seconds_for(before.db_size)
     try:
-        at = context.connection.client().at(context.connection.endpoints[step.member])
-        await at.maintenance.defragment(timeout=limit)
+        await context.connection.client_of(step.member).maintenance.defragment(timeout=limit)
     except (UnknownOutcome, Unavailable) as error:
         if not is_answer_lost(error):
             raise ClusterFailed(
@@ -150,8 +147,7 @@ async def settled(name: str, context: StepContext) -> MemberStatus:
 
 
 async def status_of(name: str, context: StepContext) -> MemberStatus:
-    member = context.connection.client().at(context.connection.endpoints[name])
-    return await member.maintenance.status()
+    return await context.connection.client_of(name).maintenance.status()
 
 
 async def caught_up(name: str, context: StepContext) -> None:
@@ -179,10 +175,9 @@ async def caught_up(name: str, context: StepContext) -> None:
 
 async def disarm(step: DisarmNoSpace, context: StepContext) -> None:
     """Also for members that are gone. ClusterFailed if a database still uses its whole quota."""
-    observed = await with_quotas(await ask(context.connection), context.wanted, context.connection)
-    if fullest := fuller_than(FULL, observed):
-        name, status = fullest
-        why, remedy = await explain_size(status, context.connection, context.wanted)
+    observed = await ask(context.connection)
+    if fullest := await explain_fullest(FULL, observed, context.connection, context.wanted):
+        name, why, remedy = fullest
         raise ClusterFailed(
             f"The database of {name} is still as large as its quota.", why=why, remedy=remedy
         )
@@ -193,21 +188,19 @@ async def disarm_corrupt(context: StepContext) -> None:
     await context.connection.client().maintenance.disarm(alarm=AlarmType.CORRUPT)
 
 
-def fuller_than(share: float, observed: EtcdObservation) -> tuple[str, MemberStatus] | None:
-    """The fullest member, if its file takes this share of its quota."""
-    full = [
-        (name, status)
-        for name, status in observed.answers.items()
-        if 0 < share * (status.db_size_quota or 0) <= status.db_size
-    ]
-    return max(full, key=lambda each: each[1].db_size / (each[1].db_size_quota or 1), default=None)
+async def explain_fullest(
+    share: float, observed: EtcdObservation, connection: ClusterConnection, wanted: ClusterSpec
+) -> tuple[str, str, Remedy] | None:
+    """Name the fullest member if its file takes this share of its quota, or else return None.
 
-
-async def explain_size(
-    status: MemberStatus, connection: ClusterConnection, wanted: ClusterSpec
-) -> tuple[str, Remedy]:
-    """What fills a database that was just defragmented, and what would free enough. Reads all
-    keys."""
+    Also say what fills its database, which was just defragmented, and what would free enough. That
+    reads all keys.
+    """
+    statuses = (await with_quotas(observed, wanted, connection)).answers.items()
+    full = [(name, x) for name, x in statuses if 0 < share * (x.db_size_quota or 0) <= x.db_size]
+    if not full:
+        return None
+    name, status = max(full, key=lambda each: each[1].db_size / (each[1].db_size_quota or 1))
     contents = await look_at_contents(connection.client(), only_sizes=True)
     whole, quota = status.db_size, status.db_size_quota or 0
     if isinstance(contents, Known):
@@ -215,7 +208,7 @@ async def explain_size(
     else:
         usage = f"Its keys could not be measured: {contents.why}."
     why = f"It takes {size(whole)} of {size(quota)}. {usage}"
-    return why, room_remedy(contents, whole, quota, wanted)
+    return name, why, room_remedy(contents, whole, quota, wanted)
 
 
 async def with_quotas(
@@ -247,16 +240,16 @@ async def quota_of(
 
 async def require_no_new_alarm(context: StepContext) -> None:
     """Beside large values, even the small test write can take the rest of the quota."""
-    observed = await with_quotas(await ask(context.connection), context.wanted, context.connection)
-    fullest = fuller_than(NEARLY_FULL, observed)
-    if fullest and any(alarm.type is AlarmType.NOSPACE for alarm in observed.alarms):
-        name, status = fullest
-        why, remedy = await explain_size(status, context.connection, context.wanted)
+    observed = await ask(context.connection)
+    if not any(alarm.type is AlarmType.NOSPACE for alarm in observed.alarms):
+        return
+    if fullest := await explain_fullest(NEARLY_FULL, observed, context.connection, context.wanted):
+        name, why, remedy = fullest
         what = f"The database of {name} is still nearly full, and a write has raised the alarm NOSPACE."
         raise ClusterFailed(what, why=why, remedy=remedy)
 
 
-async def prove_write(step: ProveWrite, context: StepContext) -> None:
+async def prove_write(context: StepContext) -> None:
     membership = await context.membership()
     waiting = context.wanted.names - membership.names  # etcd may list old ones with these names
     if context.installed:  # a host of --host may have been removed, and rejoin later

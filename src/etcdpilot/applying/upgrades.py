@@ -165,7 +165,7 @@ async def stored_members(name: str, file: Path, context: StepContext) -> tuple[S
     connection = context.connection
     listening = await connection.listening(only=(name, earlier(name)))
     place = earlier(name) if listening == {earlier(name)} else name
-    stream = connection.client().at(connection.endpoints[place]).maintenance.snapshot()
+    stream = connection.client_of(place).maintenance.snapshot()
     with writing(file), file.open("wb") as draft:
         async for chunk in stream:
             draft.write(chunk)
@@ -236,8 +236,7 @@ async def cancel_downgrade(context: StepContext) -> None:
 
     async def cancelled() -> str:
         for name in await downgrades(context):
-            at = context.connection.client().at(context.connection.endpoints[name])
-            await at.maintenance.cancel_downgrade()
+            await context.connection.client_of(name).maintenance.cancel_downgrade()
             return "the request was sent a moment ago"
         return ""
 

@@ -13,7 +13,7 @@ from functools import partial
 from typing import TYPE_CHECKING, assert_never
 
 from etcdpilot.applying import root_password
-from etcdpilot.applying.consumer_checks import check_since, lasting_failure
+from etcdpilot.applying.consumer_checks import check_since, lasting_failure, text_on
 from etcdpilot.applying.patroni_keys import lease_age
 from etcdpilot.etcd.errors import Denied, NotFound, Rejected
 from etcdpilot.hosts.consumer_host import open_consumer
@@ -21,7 +21,6 @@ from etcdpilot.model.errors import ClusterFailed, EtcdpilotError, HostFailed
 from etcdpilot.model.sentences import listed, quoted
 from etcdpilot.model.spec.consumers import ConsumerSpec, Program
 from etcdpilot.model.spec.users import ROOT, Login, UserSpec, operator_user
-from etcdpilot.model.state.membership import MemberState
 from etcdpilot.model.state.recorded_state import OpenWatches
 from etcdpilot.model.steps.step_facts import Trait, hosts_with_trait
 from etcdpilot.model.steps.user_steps import (
@@ -81,7 +80,7 @@ async def record_open_watches(step: UserStep, context: StepContext) -> None:
 
     A cluster that this plan has created has had no clients yet.
     """
-    steps = [each.step for each in context.planned]
+    steps = context.steps
     place = steps.index(step)
     is_recorded = place > 0 and takes_access(steps[place - 1], context.wanted.auth)
     if is_recorded or not context.planned[0].relies_on.states:
@@ -102,7 +101,7 @@ async def process_mark(name: str, starting: Collection[str], context: StepContex
     Return None if it is stopped. The host of a member that does not answer is asked only if the
     plan is `starting` it, because a lost host would take long.
     """
-    answers = context.before_step.state_of(name) is MemberState.VOTING
+    answers = context.before_step.is_voting(name)
     if not answers and name not in starting:
         return ""
     try:
@@ -391,8 +390,7 @@ async def with_leases(
     found = []
     for consumer in (each for each in programs if each.is_patroni_on_host):
         async with open_consumer(consumer) as host:
-            files = await host.look((consumer.file,), (consumer.file,))
-        name, prefix = patroni_identity(files[0].text if files else "")
+            name, prefix = patroni_identity(await text_on(host, consumer.file))
         key = f"{prefix}/members/{name}"
         if name and prefix and await lease_age(key, context) is not None:
             found.append((consumer, key))

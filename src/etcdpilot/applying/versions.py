@@ -92,7 +92,7 @@ def source_refusals(wanted: ClusterSpec, agreed: Plan) -> Iterator[Refusal]:
         return
     try:
         if wanted.abilities.runs_binaries_in_place:
-            if any(Trait.STARTS in each.step.traits for each in agreed.steps):
+            if any(Trait.STARTS in step.traits for step in agreed.bare_steps):
                 require_release(Path(wanted.members[0].paths.bin), wanted.version)
         elif receivers(wanted, agreed) and is_here(wanted.source):
             provide_now(wanted.source, wanted.version, "")
@@ -145,8 +145,8 @@ async def fetch_previous_programs(agreed: Plan, wanted: ClusterSpec, hosts: Clus
 
     Raise SpecError if the source does not have it, as after an edit that names the next release.
     """
-    for step in (planned.step for planned in agreed.steps):
-        if not isinstance(step, InstallBinaries) or step.version == str(wanted.version):
+    for step in agreed.steps_of(InstallBinaries):
+        if step.version == str(wanted.version):
             continue
         for name in step.members:
             about = (name, step.version, wanted, hosts)
@@ -179,7 +179,7 @@ async def programs_for(name: str, version: str, wanted: ClusterSpec, hosts: Clus
 
 def receivers(wanted: ClusterSpec, agreed: Plan) -> tuple[str, ...]:
     """Members whose hosts need the release of the cluster file."""
-    installs = (each.step for each in agreed.steps if isinstance(each.step, InstallBinaries))
+    installs = agreed.steps_of(InstallBinaries)
     new = (step.members for step in installs if step.version == str(wanted.version))
     return tuple(dict.fromkeys(name for members in new for name in members))
 

@@ -36,7 +36,7 @@ class VolumeRejoin:
     def __init__(self, step: RejoinStep, context: StepContext) -> None:
         self.step, self.context, self.volume = step, context, context.volumes[step.member]
         self.place, connection = self.volume.data.place, context.connection
-        clients = (connection.client().at(connection.endpoints[name]) for name in step.through)
+        clients = (connection.client_of(name) for name in step.through)
         self.client, *self.others = clients
 
     async def carry_out(self) -> None:

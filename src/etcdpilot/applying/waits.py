@@ -21,7 +21,7 @@ from etcdpilot.model.next_step import USE_REPAIR
 from etcdpilot.model.reports.member_blocks import MemberBlock, alike_blocks, block_lines
 from etcdpilot.model.reports.starts import DAMAGES
 from etcdpilot.model.state.member_ways import MemberWays
-from etcdpilot.model.state.membership import MemberState, Quorum
+from etcdpilot.model.state.membership import Quorum
 from etcdpilot.model.state.observation import EtcdObservation
 from etcdpilot.observing.members.member_status import ask, ask_only, require_login
 from etcdpilot.observing.members.signs import membership
@@ -335,4 +335,4 @@ def require_one_cluster(
 def membership_is_complete(observed: EtcdObservation, context: StepContext) -> bool:
     """Tell whether every member of the cluster file votes."""
     now = membership(context.wanted.roster, observed, context.recorded)
-    return all(now.state_of(member.name) is MemberState.VOTING for member in context.wanted.members)
+    return all(now.is_voting(member.name) for member in context.wanted.members)

@@ -8,7 +8,7 @@ from collections.abc import AsyncIterator, Awaitable, Callable, Mapping, Sequenc
 from contextlib import asynccontextmanager, suppress
 from dataclasses import dataclass
 
-from etcdpilot.drivers.pod_facts import condition, status_of
+from etcdpilot.drivers.pod_facts import condition, is_ending, status_of
 from etcdpilot.drivers.pod_namespace import InNamespace
 from etcdpilot.kube.client import KubeApi
 from etcdpilot.kube.interface import (
@@ -19,7 +19,7 @@ from etcdpilot.kube.interface import (
     KubeObject,
     KubeUnreachable,
 )
-from etcdpilot.kube.objects import FAILED_PULL, IMAGE_FAILURES
+from etcdpilot.kube.objects import FAILED_PULL, IMAGE_FAILURES, name_of
 from etcdpilot.model.advice import Advice, Command, Remedy
 from etcdpilot.model.errors import HostFailed
 from etcdpilot.model.spec.cluster import MemberSpec
@@ -46,7 +46,7 @@ class HelperPods(InNamespace):
 
     def host_of(self, pod: KubeObject) -> str:
         """It has no name in DNS. From outside, such a name is forwarded to it all the same."""
-        name = f"{pod['metadata']['name']}.{peer_service(self.wanted.name)}.{self.namespace}.svc"
+        name = f"{name_of(pod)}.{peer_service(self.wanted.name)}.{self.namespace}.svc"
         return pod["status"]["podIP"] if self.api.inside else name
 
     @asynccontextmanager
@@ -89,8 +89,8 @@ class HelperPods(InNamespace):
         deadline = asyncio.get_running_loop().time() + END_SECONDS
         while found := await self.api.list(POD, self.namespace, labels=selector):
             for pod in found:
-                if "deletionTimestamp" not in pod["metadata"]:
-                    await self.api.delete(POD, self.namespace, pod["metadata"]["name"])
+                if not is_ending(pod):
+                    await self.api.delete(POD, self.namespace, name_of(pod))
             if not wait or asyncio.get_running_loop().time() > deadline:
                 return
             await asyncio.sleep(LOOK_SECONDS)
@@ -146,7 +146,7 @@ async def started(
     deadline = asyncio.get_running_loop().time() + START_SECONDS
     while True:
         pod = await api.get(POD, namespace, name)
-        if pod is None or "deletionTimestamp" in pod["metadata"]:
+        if pod is None or is_ending(pod):
             raise failed("starting", f"{name} was deleted, or evicted from its node.")
         if "running" in status_of(pod).get("state", {}):
             return pod

@@ -35,6 +35,7 @@ from etcdpilot.kube.interface import (
     KubeNotFound,
     KubeObject,
 )
+from etcdpilot.kube.objects import name_of
 from etcdpilot.model.advice import Act, Command, Remedy
 from etcdpilot.model.errors import HostFailed
 from etcdpilot.model.knowledge import Known
@@ -87,7 +88,7 @@ class KubernetesDriver(PodData):
     async def objects_to_change(self) -> MemberObjects:
         """Call this before every change: it also confirms the lock."""
         found = await self.objects()
-        await self._require_lock()
+        await self.hosts.require_lock()
         if found.stranger:
             raise HostFailed(self.name, f"{found.stranger} does not belong to {self.wanted.name}.")
         return found
@@ -235,14 +236,15 @@ class KubernetesDriver(PodData):
         await require_admission(self.api, replace(found, settings=settings))
         await require_image(self.api, found, json.loads(stateful_set)["spec"]["template"])
 
-    def _head(self, kind: KubeKind, name: str) -> KubeObject:
-        return pods.head(self.wanted, kind.name, name, self.member.name)
+    async def _apply(self, kind: KubeKind, name: str, data: Mapping[str, str]) -> None:
+        head = pods.head(self.wanted, kind.name, name, self.member.name)
+        await self.api.apply(head | {"data": data})
 
     async def _write_secret(self, found: MemberObjects, keys: Mapping[str, bytes]) -> None:
         """The kubelet copies it into a pod within a minute or two, or when the pod changes."""
         data = data_of(found.secret) | {k: base64.b64encode(v).decode() for k, v in keys.items()}
         name = secret_name(self.wanted.name, self.member.name)
-        await self.api.apply(self._head(SECRET, name) | {"data": data})
+        await self._apply(SECRET, name, data)
         if found.pod is not None:
             await self._patch_pod({"annotations": {REFRESH_ANNOTATION: f"{time.time():.3f}"}})
 
@@ -252,7 +254,7 @@ class KubernetesDriver(PodData):
         if pods.BOOTSTRAP_FILE in data:
             data |= found.document(pods.BOOTSTRAP_FILE)
         data |= pods.GUARDED if found.must_have_data else {}
-        await self.api.apply(self._head(CONFIG_MAP, self.own_name) | {"data": data})
+        await self._apply(CONFIG_MAP, self.own_name, data)
 
     async def _patch_pod(self, metadata: KubeObject) -> None:
         with suppress(KubeNotFound):
@@ -266,7 +268,7 @@ class KubernetesDriver(PodData):
         found = await self.objects_to_change()
         if found.settings is not None:
             data = data_of(found.settings) | pods.REPLACED
-            await self.api.apply(self._head(CONFIG_MAP, self.own_name) | {"data": data})
+            await self._apply(CONFIG_MAP, self.own_name, data)
 
     async def _note_owner(self, found: MemberObjects, cluster_id: str, member_id: str) -> None:
         """Turn on the guard. Only then does the member get clients, and count for the budget."""
@@ -276,7 +278,7 @@ class KubernetesDriver(PodData):
             found = replace(found, claim=await self.claims.note_owner(claim, cluster_id, member_id))
         voter, stored = {VOTER_LABEL: "true"}, await self.objects_to_change()
         if (guarded := data_of(stored.settings) | pods.GUARDED) != data_of(stored.settings):
-            await self.api.apply(self._head(CONFIG_MAP, self.own_name) | {"data": guarded})
+            await self._apply(CONFIG_MAP, self.own_name, guarded)
         if found.stateful_set and not has_labels(found.stateful_set["spec"]["template"], voter):
             change = {"spec": {"template": {"metadata": {"labels": voter}}}}
             await self.api.patch(STATEFUL_SET, self.namespace, self.own_name, change)
@@ -438,7 +440,7 @@ class KubernetesDriver(PodData):
         await self.api.delete(STATEFUL_SET, self.namespace, self.own_name)
         await self.shared.after_removal()
         if found.secret is not None:
-            await self.api.delete(SECRET, self.namespace, found.secret["metadata"]["name"])
+            await self.api.delete(SECRET, self.namespace, name_of(found.secret))
         await self.api.delete(CONFIG_MAP, self.namespace, self.own_name)
 
     @asynccontextmanager

@@ -20,7 +20,7 @@ from etcdpilot.kube.interface import (
     KubeObject,
     KubeRejected,
 )
-from etcdpilot.kube.objects import IMAGE_FAILURES, annotations_of, items, part
+from etcdpilot.kube.objects import IMAGE_FAILURES, annotations_of, items, name_of, part
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import HostFailed
 from etcdpilot.model.spec.pods import CONTAINER, ClaimState, amount
@@ -101,7 +101,7 @@ async def require_image(api: KubeApi, found: MemberObjects, template: KubeObject
     pod, image = found.pod, pod_facts.container_of(template)["image"]
     if pod is None or not pod_facts.runs(pod) or pod_facts.container_of(pod)["image"] == image:
         return
-    namespace, name = pods_of(found.wanted).namespace, f"{pod['metadata']['name']}-image"
+    namespace, name = pods_of(found.wanted).namespace, f"{name_of(pod)}-image"
     await api.delete(POD, namespace, name, force=True)  # of an interrupted command
     try:
         await api.create(trial_pod(found, name, pod["spec"]["nodeName"], template))

@@ -11,7 +11,7 @@ from datetime import datetime
 
 from etcdpilot.drivers.pod_namespace import InNamespace
 from etcdpilot.kube.interface import CLAIM, STATEFUL_SET, KubeForbidden, KubeObject, KubeRejected
-from etcdpilot.kube.objects import annotations_of
+from etcdpilot.kube.objects import annotations_of, name_of
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import HostFailed
 from etcdpilot.model.spec.cluster import MemberSpec
@@ -46,7 +46,7 @@ class Claim:
 
     @property
     def name(self) -> str:
-        return str(self.document["metadata"]["name"])
+        return name_of(self.document)
 
     @property
     def member(self) -> str:

@@ -35,6 +35,7 @@ from etcdpilot.hosts.data_directory.data_download import KEPT, last_wal
 from etcdpilot.hosts.scripts.failed_start_scripts import RunScript
 from etcdpilot.hosts.setup.stand_in_run import StandIn
 from etcdpilot.kube.interface import CLAIM, POD, KubeForbidden, KubeObject
+from etcdpilot.kube.objects import name_of
 from etcdpilot.model.advice import Remedy
 from etcdpilot.model.errors import HostFailed, VolumeIsEmpty
 from etcdpilot.model.knowledge import Absent, Known, Unknown
@@ -87,14 +88,10 @@ class PodData(InNamespace, Driver):
     async def own_pod(self) -> KubeObject | None:
         return await self.api.get(POD, self.namespace, self.pod_name)
 
-    async def _require_lock(self) -> None:
-        if self.hosts.before_change is not None:
-            await self.hosts.before_change()
-
     # Restoring.
 
     async def stage(self, new: NewMemberData) -> None:
-        await self._require_lock()
+        await self.hosts.require_lock()
         claim = await self._claim_for(new.mark)
         if claim.is_ready:
             return
@@ -104,7 +101,7 @@ class PodData(InNamespace, Driver):
             await self.claims.note(claim, {NODE_ANNOTATION: pod["spec"]["nodeName"]}, claim.state)
             flags = (f"--data-dir={self.member.paths.data}", *given.flags)
             await restore_in_pod(self.helpers, name, Path(given.source.path), flags)
-        await self._require_lock()
+        await self.hosts.require_lock()
         await self.claims.note_ready(await self.claims.note_owner(claim, *new.identity))
 
     async def too_small_volume(self, needed: int, *, joins: bool) -> str:
@@ -147,7 +144,7 @@ class PodData(InNamespace, Driver):
 
     async def clear(self) -> None:
         """No member has used such a claim. Whoever may not delete it sets it aside."""
-        await self._require_lock()
+        await self.hosts.require_lock()
         for claim in await self.claims.all():
             if claim.state is not pods.ClaimState.PREPARED:
                 continue
@@ -158,7 +155,7 @@ class PodData(InNamespace, Driver):
                 await self.claims.note(claim, {ASIDE_ANNOTATION: "unused"}, pods.ClaimState.ASIDE)
 
     async def swap(self, mark: str) -> str:
-        await self._require_lock()
+        await self.hosts.require_lock()
         claims, name = await self.claims.all(), self.member.name
         current = Claim.current_of(claims)
         if current is not None and current.mark == mark:
@@ -260,7 +257,7 @@ class PodData(InNamespace, Driver):
         words = v2_store.arguments(f"{pods.BINARIES}/etcdutl", self.member.paths.data)
         try:
             async with asyncio.timeout(v2_store.SECONDS):
-                name = pod["metadata"]["name"]
+                name = name_of(pod)
                 done = await self.api.exec(self.namespace, name, words, container=pods.CONTAINER)
         except TimeoutError:
             return Unknown("etcdutl took too long.")

@@ -13,7 +13,7 @@ from etcdpilot.drivers.pod_claims import claims_in
 from etcdpilot.drivers.pod_delays import PodDelay
 from etcdpilot.drivers.pod_objects import MemberObjects
 from etcdpilot.kube.interface import KubeObject
-from etcdpilot.kube.objects import IMAGE_FAILURES, annotations_of, items
+from etcdpilot.kube.objects import IMAGE_FAILURES, annotations_of, items, name_of
 from etcdpilot.model.errors import HostFailed
 from etcdpilot.model.etcd.versions import Version
 from etcdpilot.model.knowledge import Absent, Known, Unknown
@@ -135,7 +135,7 @@ def service_of(found: MemberObjects, log: Sequence[str]) -> ServiceObservation:
         active = "active"
     else:
         active = "activating" if found.is_wanted_up else "inactive"
-    name = found.stateful_set["metadata"]["name"] if found.stateful_set else ""
+    name = name_of(found.stateful_set) if found.stateful_set else ""
     has_rebooted = last_ending(pod).get("reason") == "Unknown"  # containerd has lost the process
     return ServiceObservation(
         fragment=name and f"statefulset/{name}",

@@ -13,7 +13,7 @@ from etcdpilot.drivers.pod_claims import Claim, Claims
 from etcdpilot.hosts.secret_host import contents_of
 from etcdpilot.kube.client import KubeApi
 from etcdpilot.kube.interface import CONFIG_MAP, POD, SECRET, STATEFUL_SET, KubeObject
-from etcdpilot.kube.objects import annotations_of, is_seen_terminating, part
+from etcdpilot.kube.objects import annotations_of, is_seen_terminating, name_of, part
 from etcdpilot.model.errors import HostFailed
 from etcdpilot.model.member_refs import plain_name
 from etcdpilot.model.spec import pods
@@ -176,4 +176,4 @@ def has_labels(document: KubeObject, labels: dict[str, str]) -> bool:
 
 def reference(document: KubeObject) -> str:
     """As kubectl takes it."""
-    return f"{document['kind'].lower()}/{document['metadata']['name']}"
+    return f"{document['kind'].lower()}/{name_of(document)}"

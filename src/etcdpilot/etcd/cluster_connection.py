@@ -210,6 +210,10 @@ class ClusterConnection:
             self._client._calls.may_be_split = True
         return self._client
 
+    def client_of(self, member: str) -> CoreClient:
+        """Return a client that asks only this member."""
+        return self.client().at(self.endpoints[member])
+
     async def _permit(self) -> None:
         if self.before_change is not None:
             await self.before_change()

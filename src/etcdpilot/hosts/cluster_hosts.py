@@ -38,6 +38,11 @@ class ClusterHosts:
         # Confirms the lock, on platforms whose members cannot do that themselves.
         self.before_change: Callable[[], Awaitable[None]] | None = None
 
+    async def require_lock(self) -> None:
+        """Raise LockLost if this command has taken a lock on the cluster, and has lost it."""
+        if self.before_change is not None:
+            await self.before_change()
+
     async def host(self, name: str) -> Host:
         if name not in self._hosts:
             self._hosts[name] = asyncio.ensure_future(self._log_in(self.wanted.machine(name)))
@@ -93,7 +98,7 @@ class ClusterHosts:
             return
         from etcdpilot.hosts.lost_host_watch import LostHostWatch
 
-        members = (*self.wanted.members, *self.wanted.former)
+        members = self.wanted.machines
         staying = {each.host for each in members if each.name not in names}
         reached = {x for x, login in self._hosts.items() if login.done()} - self.not_reached
         new = []

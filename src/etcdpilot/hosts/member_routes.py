@@ -305,7 +305,7 @@ def routed_members(wanted: ClusterSpec) -> dict[str, MemberSpec]:
     """A member whose address changes has its earlier one until it restarts."""
     if not wanted.abilities.uses_ssh:
         return {}
-    members = {member.name: member for member in (*wanted.members, *wanted.former)}
+    members = {member.name: member for member in wanted.machines}
     return members | {earlier(member.name): member for member in wanted.before}
 
 

@@ -24,7 +24,7 @@ from etcdpilot.rendering.process_options import options_in_force
 
 def all_files(wanted: ClusterSpec, recorded: RecordedState) -> Files:
     """Of all present and former members. Empty for an external cluster."""
-    machines = (*wanted.members, *wanted.former)
+    machines = wanted.machines
     if not wanted.has_hosts:
         return {member.name: () for member in machines}
     return {member.name: wanted_files(wanted, member, recorded) for member in machines}

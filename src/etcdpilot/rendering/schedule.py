@@ -300,7 +300,7 @@ def kept_schedules(spec: ClusterSpec, recorded: RecordedState) -> Files:
     if not (is_ours and spec.abilities.has_timers):
         return {}
     found: Files = {}
-    for member in (*spec.members, *spec.former):
+    for member in spec.machines:
         *others, timer = member_schedule(spec, member)
         found[member.name] = (*others, timer, replace(timer, path=enabled_timer(member)))
     return found

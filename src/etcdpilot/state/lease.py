@@ -28,7 +28,7 @@ from etcdpilot.files.atomic_writes import write_private
 from etcdpilot.kube.interface import KubeNotFound
 from etcdpilot.model.errors import Busy, HostFailed, LockLost
 from etcdpilot.model.spec.pods import GROUP
-from etcdpilot.model.state.locks import CONTINUE, STOPPED, Holder, Progress, printable
+from etcdpilot.model.state.locks import CONTINUE, STOPPED, UNCONFIRMED, Holder, Progress, printable
 from etcdpilot.model.store_errors import StoreSilent, WriteConflict
 from etcdpilot.state.store import busy
 
@@ -127,7 +127,7 @@ class ClusterLease:
                 why = f"{error.what} {error.why}".strip()
                 CLOCK.sleep(1.0)
         raise LockLost(
-            "This command could not confirm its lock on the cluster and has stopped. Nothing was changed after that.",
+            UNCONFIRMED,
             why=why,
             remedy=f"When {self.place.keeper} answers, run the same command again: it continues from the current state.",
         )

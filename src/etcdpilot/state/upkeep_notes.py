@@ -85,7 +85,7 @@ def read_proposals(state: StateFolder) -> tuple[Proposal, ...]:
         with suppress(ValueError):
             change, plan = change_in(document), plan_from_document(document)
             if change is not None:
-                steps = tuple(str(each.step) for each in plan.steps)
+                steps = tuple(str(step) for step in plan.bare_steps)
                 found.append(Proposal(change, steps, str(state.places.file(note.name))))
     return tuple(found)
 

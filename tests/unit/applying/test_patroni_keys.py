@@ -2,7 +2,8 @@
 
 import pytest
 
-from etcdpilot.applying.patroni_keys import is_paused, parse_config
+from etcdpilot.applying.patroni_keys import is_paused
+from etcdpilot.observing.installed.patroni_nodes import parse_object
 
 
 @pytest.mark.parametrize(
@@ -17,4 +18,4 @@ from etcdpilot.applying.patroni_keys import is_paused, parse_config
     ],
 )
 def test_a_pause_may_be_written_as_text(value, pauses):
-    assert is_paused(parse_config(f'{{"pause": {value}}}'.encode())) == pauses
+    assert is_paused(parse_object(f'{{"pause": {value}}}'.encode())) == pauses

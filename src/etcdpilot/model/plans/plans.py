@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from copy import replace
 from dataclasses import dataclass, field
 from datetime import datetime
 from typing import TYPE_CHECKING, Any
@@ -49,6 +50,10 @@ class PlanningInput(Struct, frozen=True):
             return {}
         roster = self.wanted.roster
         return {roster.name_of(entry): entry for entry in self.observed.etcd.members.value}
+
+    @property
+    def has_quorum(self) -> bool:
+        return self.observed.membership.quorum.holds
 
     @property
     def has_formed(self) -> bool:
@@ -167,3 +172,29 @@ class Plan:
     def changes_nothing(self) -> bool:
         """Tell whether there is nothing to do: no step, refusal or narrower retention."""
         return not self.steps and not self.refusals and self.retention is None
+
+    @property
+    def end(self) -> Membership:
+        """Return the membership after the last step."""
+        return self.steps[-1].leaves if self.steps else self.start
+
+    @property
+    def bare_steps(self) -> list[Step]:
+        """Return the steps without the memberships that they rely on."""
+        return [each.step for each in self.steps]
+
+    def steps_of[Kind](self, kind: type[Kind]) -> list[Kind]:
+        return [step for step in self.bare_steps if isinstance(step, kind)]
+
+    def has(self, kind: type[Step]) -> bool:
+        return bool(self.steps_of(kind))
+
+    def refused(self, refusal: Refusal) -> Plan:
+        """Return the plan with this refusal as its only one."""
+        return replace(self, refusals=(refusal,))
+
+    def with_refusals(self, *more: Refusal) -> Plan:
+        return replace(self, refusals=(*self.refusals, *more))
+
+    def with_warnings(self, *more: Advice) -> Plan:
+        return replace(self, warnings=(*self.warnings, *more))

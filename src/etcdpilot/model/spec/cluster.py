@@ -523,6 +523,11 @@ class ClusterSpec:
             (*(each.name for each in self.former), *(earlier(each.name) for each in self.before))
         )
 
+    @property
+    def machines(self) -> tuple[MemberSpec, ...]:
+        """The present members, and then the former ones."""
+        return (*self.members, *self.former)
+
     def machine(self, name: str) -> MemberSpec:
         """The present or former machine of a member, or the one with its earlier address. KeyError
         for an unknown name."""

@@ -10,6 +10,7 @@ from __future__ import annotations
 from msgspec import Struct, field
 
 from etcdpilot.model.advice import Remedy
+from etcdpilot.model.errors import Outdated
 from etcdpilot.model.json_values import AwareTime
 from etcdpilot.model.state.restore_record import Former
 from etcdpilot.model.units import time_text
@@ -94,3 +95,7 @@ class Outdatedness(Struct, frozen=True):
     cluster_ids: tuple[str, ...] = ()  # as the hosts know them, if the state is outdated
     may_have_moved: bool = True  # members may be at other addresses than this machine knows
     applied: Settings = field(default_factory=dict)  # of the cluster file that was applied last
+
+    @property
+    def error(self) -> Outdated:
+        return Outdated(self.what, why=self.why, remedy=self.remedy)

@@ -54,6 +54,7 @@ QUESTION = "If it waits for an answer, answer it there, or press Ctrl-C there."
 STOPPED = (
     "This command has lost its lock on the cluster and has stopped. Nothing was changed after that."
 )
+UNCONFIRMED = "This command could not confirm its lock on the cluster and has stopped. Nothing was changed after that."
 CONTINUE = "Run the same command again: it continues from the current state."
 
 

@@ -186,6 +186,17 @@ class Membership:
         """Return the state of this member, or ABSENT if it is not in the member list."""
         return dict(self.states).get(name, MemberState.ABSENT)
 
+    def is_voting(self, name: str) -> bool:
+        """Tell whether this member is a voter that works."""
+        return self.state_of(name) is MemberState.VOTING
+
+    def is_down(self, name: str) -> bool:
+        """Tell whether this member is a voter that does not work."""
+        return self.state_of(name) is MemberState.DOWN
+
+    def is_absent(self, name: str) -> bool:
+        return self.state_of(name) is MemberState.ABSENT
+
     def standing_of(self, name: str) -> Standing:
         """Return the observed standing of this member, or else WORKING or DOWN by its state."""
         answers = self.state_of(name) in (MemberState.VOTING, MemberState.LEARNING)
@@ -193,7 +204,7 @@ class Membership:
 
     def word_for(self, name: str) -> str:
         """Return the word for this member's state that output shows, such as "voting" or "down"."""
-        if self.state_of(name) is MemberState.ABSENT:
+        if self.is_absent(name):
             return str(MemberState.ABSENT.value)
         return member_word(self.standing_of(name), is_voter=name in self.voters)
 
@@ -244,7 +255,7 @@ def quorum_risk(
     before = start.quorum
     if removes and before.voters and not then.voters:
         return QuorumRisk.LAST_VOTER
-    if start.state_of(removes) is MemberState.VOTING and before.answering < before.voters:
+    if start.is_voting(removes) and before.answering < before.voters:
         return QuorumRisk.NO_MARGIN
     is_unavoidable = pauses and pauses_at_any_restart(before)
     if before.holds and not (meanwhile.holds and then.holds) and not is_unavoidable:

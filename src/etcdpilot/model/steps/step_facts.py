@@ -229,9 +229,20 @@ def hosts_changed_by(steps: Iterable[StepFacts], kind: type[StepFacts]) -> set[s
     return names
 
 
+def has_step(steps: Iterable[StepFacts], kind: type[StepFacts]) -> bool:
+    return any(isinstance(step, kind) for step in steps)
+
+
+def membership_after(steps: Iterable[StepFacts], members: Membership) -> Membership:
+    """Predict what these steps make of the `members`."""
+    for step in steps:
+        members = step.after(members)
+    return members
+
+
 def stopped(members: tuple[str, ...], before: Membership) -> Membership:
     """Predict the membership with these members down, if they are voting now."""
     for member in members:
-        if before.state_of(member) is MemberState.VOTING:
+        if before.is_voting(member):
             before = before.with_state(member, MemberState.DOWN)
     return before

@@ -77,7 +77,7 @@ def parse_node(consumer: ConsumerSpec, settings: str, printed: str) -> PatroniNo
         raise ValueError(f"{consumer.file} lacks `name` or `scope`")
     pairs = (line.partition(":") for line in printed.splitlines())
     facts = {key: value.strip() for key, _, value in pairs}
-    answer = parse_answer(facts.get("api", ""))
+    answer = parse_object(facts.get("api", ""))
     state = facts.get("Database cluster state", "")
     is_empty = facts.get("data") == "none" and consumer.can_stop
     if not (state or is_empty or at(answer, "xlog")):
@@ -111,8 +111,8 @@ def parse_node(consumer: ConsumerSpec, settings: str, printed: str) -> PatroniNo
     )
 
 
-def parse_answer(text: str) -> dict[str, Any]:
-    """Parse the answer of the REST API. It is empty if there was none."""
+def parse_object(text: str | bytes) -> dict[str, Any]:
+    """Parse an answer or the dynamic configuration. As for Patroni, a damaged one is empty."""
     with suppress(ValueError):
         answer = json.loads(text)
         if isinstance(answer, dict):

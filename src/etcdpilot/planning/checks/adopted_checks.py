@@ -15,7 +15,6 @@ from etcdpilot.model.plans.plans import PlanningInput, Refusal
 from etcdpilot.model.sentences import listed
 from etcdpilot.model.spec.certificates import Purpose
 from etcdpilot.model.spec.cluster import ClusterSpec
-from etcdpilot.model.state.membership import MemberState
 from etcdpilot.model.state.observation import HostObservation
 from etcdpilot.model.steps.member_steps import RemoveMember
 from etcdpilot.model.steps.step_facts import Trait, hosts_changed_by, hosts_with_trait
@@ -111,7 +110,7 @@ def cannot_start_as_found(inputs: PlanningInput, name: str) -> bool:
     data, or if it has missed `pki rescue`. It is never so if another tool manages the members.
     """
     wanted, members = inputs.wanted, inputs.observed.membership
-    if wanted.abilities.follows_manager or members.state_of(name) is not MemberState.DOWN:
+    if wanted.abilities.follows_manager or not members.is_down(name):
         return False
     moves_alone = members.voters == {name} and any(
         old.name == name and old.listen_peer_urls != wanted.member(name).listen_peer_urls
@@ -145,7 +144,7 @@ def has_missed_a_rescue(inputs: PlanningInput, name: str) -> bool:
     The signs are that it trusts none of our CAs, or that its peer certificate has expired. They
     count only if etcdpilot issues the certificates, and the cluster has a quorum.
     """
-    host, works = inputs.observed.reachable[name], inputs.observed.membership.quorum.holds
+    host, works = inputs.observed.reachable[name], inputs.has_quorum
     if not (inputs.wanted.issues_certificates and works and isinstance(host.original, Known)):
         return False
     trusted = [

@@ -88,7 +88,7 @@ def affected_members(plan: Plan, done: Sequence[Step]) -> AffectedMembers:
     The start of a member that the steps `done` have stopped or started is not at stake, because it
     cannot have other writes. Nor is a start with restored data, which all members share.
     """
-    steps = [each.step for each in plan.steps]
+    steps = plan.bare_steps
     restored = affected(steps, DataEffect.RESTORES)
     known = restored | affected(done, DataEffect.STOPS, DataEffect.STARTS, DataEffect.AWAITS)
     starting, set_aside, removed, filled, removed_first = (set[str]() for _ in range(5))

@@ -140,9 +140,9 @@ def lost_data(inputs: PlanningInput) -> dict[str, str]:
     wanted, observed = inputs.wanted, inputs.observed
     problems = {}
     elsewhere = data_elsewhere(wanted, observed)
-    for member in (*wanted.members, *wanted.former):
+    for member in wanted.machines:
         host = observed.reachable.get(member.name)
-        is_down = observed.membership.state_of(member.name) is MemberState.DOWN
+        is_down = observed.membership.is_down(member.name)
         if host is None or not is_down or member.name in elsewhere:
             continue
         if host.data.cluster_id in inputs.recorded.former_ids:
@@ -210,8 +210,7 @@ def once_others_run(lost: Collection[str], observed: Observation) -> Quorum:
     running = [
         name
         for name in voters
-        if observed.membership.state_of(name) is MemberState.VOTING
-        or (can_start(name, observed) and name not in lost)
+        if observed.membership.is_voting(name) or (can_start(name, observed) and name not in lost)
     ]
     return Quorum(len(voters), len(running))
 
@@ -257,7 +256,7 @@ def lost_warnings(inputs: PlanningInput, advice: Advice = USE_REPAIR) -> Iterato
     There is no warning if the cluster has a quorum.
     """
     for name, what in lost_data(inputs).items():
-        if name in inputs.wanted.names and not inputs.observed.membership.quorum.holds:
+        if name in inputs.wanted.names and not inputs.has_quorum:
             warning = f"The data of {name} is {what}, so it is not started."
             yield f"{warning} " + advice if advice else warning
 

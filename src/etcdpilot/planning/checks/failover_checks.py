@@ -17,7 +17,7 @@ from etcdpilot.model.steps.consumer_steps import (
     UpdateConsumer,
 )
 from etcdpilot.model.steps.restore_steps import ProveRestored
-from etcdpilot.model.steps.step_facts import Trait
+from etcdpilot.model.steps.step_facts import Trait, has_step, membership_after
 from etcdpilot.model.steps.steps import StartMembers, Step
 
 INTERRUPTING = Trait.PAUSES_MEMBER | Trait.MAY_COST_QUORUM | Trait.INTERRUPTS_CLIENTS
@@ -77,7 +77,7 @@ def with_held_patroni_started(inputs: PlanningInput, steps: Steps) -> Steps:
     """Add its restart to any plan that leaves etcd in service. Once tried, it waits for `apply`."""
     held = inputs.recorded.consumer_restarts.of(inputs.wanted.known_consumers).held
     programs = tuple(name for each in held if not each.why_left for name in each.programs)
-    is_planned = any(isinstance(step, RestartPatroni) for step in steps)
+    is_planned = has_step(steps, RestartPatroni)
     if programs and not is_planned and ends_in_service(inputs, steps):
         return (*steps, RestartPatroni(programs, "an interrupted restore has held it back"))
     return steps
@@ -85,9 +85,7 @@ def with_held_patroni_started(inputs: PlanningInput, steps: Steps) -> Steps:
 
 def ends_in_service(inputs: PlanningInput, steps: Steps) -> bool:
     """Tell whether the cluster has a quorum after these steps, and no restore is to replace it."""
-    after = inputs.observed.membership
-    for step in steps:
-        after = step.after(after)
-    starts = any(isinstance(step, StartMembers) for step in steps)
+    after = membership_after(steps, inputs.observed.membership)
+    starts = has_step(steps, StartMembers)
     ends = any(Trait.ENDS_CLUSTER in step.traits for step in steps)
     return after.quorum.holds and not ends and (starts or not inputs.recorded.is_between_clusters)

@@ -4,7 +4,6 @@
 """
 
 from collections.abc import Callable, Mapping, Sequence
-from copy import replace
 
 from msgspec import Struct
 
@@ -48,7 +47,7 @@ def gate(
 
     # 1. A cluster that is down must not start beside its predecessor, or behind its backups.
     if refusal := checks.second_cluster_refusal(affected, readings.returned):
-        return replace(plan, refusals=(refusal,))
+        return plan.refused(refusal)
     plan = with_backups_compared(plan, readings)
 
     # 2. A new member copies the leader, so the leader must have the right data.
@@ -59,11 +58,11 @@ def gate(
     # that has failed proves nothing, so such data leaves only with consent.
     unread_copies = checks.unread_and_set_aside(plan, affected, copies)
     if unread_copies and not (plan.refusals or consent.accepts_loss or consent.keeps):
-        return replace(plan, refusals=(unread_refusal(unread_copies),))
+        return plan.refused(unread_refusal(unread_copies))
     leaving = affected.set_aside
     if not evidence.managed:
         leaving |= affected.removed
-    plan = replace(plan, warnings=(*plan.warnings, *checks.uncompared(leaving, copies)))
+    plan = plan.with_warnings(*checks.uncompared(leaving, copies))
     if evidence.managed and len(plan.start.names) < 2:
         return plan  # no leader could overwrite its only member
     return checks.with_copies_kept(plan, affected, copies, consent)
@@ -79,7 +78,7 @@ def with_backups_compared(plan: Plan, readings: Readings) -> Plan:
     if newer is None:
         gaps = readings.unexamined.items()
         warnings = (f"The members were not compared with {place}. {why}" for place, why in gaps)
-        return replace(plan, warnings=(*plan.warnings, *warnings))
+        return plan.with_warnings(*warnings)
     if newer.kind is CopyKind.RECORDING:
         restore = Command("restore --at latest")
     else:
@@ -94,7 +93,7 @@ def with_backups_compared(plan: Plan, readings: Readings) -> Plan:
     what = f"The data of the members is older than {newer.name}, at revision {newer.revision}."
     why = f"Their disks may have been reset to a snapshot. Their revisions: {revisions}."
     refusal = Refusal(what, why, remedy, "REF-043", facts={"topic": Topic.DATA_LOSS.value})
-    return replace(plan, refusals=(refusal,))
+    return plan.refused(refusal)
 
 
 def with_difference_settled(
@@ -118,7 +117,7 @@ def with_difference_settled(
             why = f"{listed(tuple(sorted(affected.filled)))} would copy one of them, which may be the wrong one."
             facts = {"topic": Topic.HISTORY.value}
             refusal = Refusal(finding.what, why, finding.remedy, finding.rule, facts=facts)
-            return replace(plan, refusals=(refusal,))
+            return plan.refused(refusal)
         for outlier in wrong:
             is_leader = as_hex(outlier.leader) == outlier.member_id
             if is_leader:

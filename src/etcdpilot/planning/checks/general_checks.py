@@ -225,7 +225,7 @@ def cut_after(plan: Plan, count: int) -> Plan:
 
     Later steps that undo an earlier one are kept too. A checked plan is safe after each step.
     """
-    steps = [each.step for each in plan.steps]
+    steps = plan.bare_steps
     undoing = (each for each in steps[count:] if Trait.AFTER_FAILURE in each.traits)
     kept = planned_steps((*steps[:count], *undoing), plan.start)
     return replace(plan, steps=tuple(kept), continues=True)

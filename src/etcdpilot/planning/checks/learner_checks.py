@@ -20,7 +20,6 @@ from etcdpilot.model.state.member_ways import (
     advice_for_release,
     ways_for,
 )
-from etcdpilot.model.state.membership import MemberState
 from etcdpilot.model.steps.member_steps import AddLearner, PromoteLearner, RemoveMember
 from etcdpilot.model.steps.steps import Step
 from etcdpilot.planning.checks.proof import planned_steps
@@ -50,7 +49,7 @@ def learner_support_refusals(inputs: PlanningInput, due: Sequence[Step]) -> Iter
     is_implied = any(release.line > FIRST_WITH_LEARNERS for release in known.values())
     states = inputs.observed.membership
     if is_implied:
-        unknown = tuple(name for name in unknown if states.state_of(name) is not MemberState.DOWN)
+        unknown = tuple(name for name in unknown if not states.is_down(name))
     if unknown and adding[0].relies_on.quorum.holds:  # without a quorum, that is the reason
         yield Refusal(
             f"Cannot add {listed(joining)}: the etcd release of {listed(unknown)} is unknown.",

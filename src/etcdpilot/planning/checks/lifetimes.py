@@ -16,7 +16,6 @@ from etcdpilot.model.plans.plans import PlanningInput, Refusal
 from etcdpilot.model.sentences import listed
 from etcdpilot.model.spec.certificates import PEER_AUTHORITY, SERVER_AUTH, CertificateFacts
 from etcdpilot.model.spec.files import Files, FileSpec, LeafCertificate, LeafKey
-from etcdpilot.model.state.membership import MemberState
 from etcdpilot.model.state.observation import HostObservation, Observation
 from etcdpilot.model.state.recorded_state import RecordedState
 from etcdpilot.model.steps.member_steps import RemoveMember
@@ -146,7 +145,7 @@ def awaits_renewal(name: str, inputs: PlanningInput) -> bool:
 
 def is_voting(name: str, observed: Observation) -> bool:
     """Tell whether this member votes, and its host is reachable."""
-    return name in observed.reachable and observed.membership.state_of(name) is MemberState.VOTING
+    return name in observed.reachable and observed.membership.is_voting(name)
 
 
 def rotation_warnings(recorded: RecordedState) -> Iterator[Advice]:

@@ -13,7 +13,7 @@ from etcdpilot.model.spec.certificates import CertificateFacts
 from etcdpilot.model.state.kubeadm_node_state import NodeObservation
 from etcdpilot.model.steps.adoption_steps import RenewOnNodes, StartControlPlane, StopControlPlane
 from etcdpilot.model.steps.restore_steps import ProveRestored, SwitchToRestoredCluster
-from etcdpilot.model.steps.step_facts import Trait, hosts_changed_by, hosts_with_trait
+from etcdpilot.model.steps.step_facts import Trait, has_step, hosts_changed_by, hosts_with_trait
 from etcdpilot.model.steps.steps import (
     DisableService,
     StartMembers,
@@ -49,7 +49,7 @@ def with_control_plane(inputs: PlanningInput, steps: Steps) -> Steps:
             planned.append(StopControlPlane(stopping))
             stopped.update(stopping)
         planned.append(step)
-    if any(isinstance(step, StartControlPlane) for step in steps):
+    if has_step(steps, StartControlPlane):
         return tuple(planned)
     restored: set[str] = set()
     for step in steps:

@@ -25,7 +25,7 @@ def takeover_refusals(inputs: PlanningInput) -> Iterator[Refusal]:
         if member.name.startswith(OLD) and member.name in listed
     ]
     ours = [as_hex(listed[name].id) for name in sorted(wanted.names & listed.keys())]
-    if wanted.pods is None or not (old and ours and inputs.observed.membership.quorum.holds):
+    if wanted.pods is None or not (old and ours and inputs.has_quorum):
         return
     name = old[0].removeprefix(OLD).rpartition("-")[0]
     yield Refusal(

@@ -28,7 +28,7 @@ from etcdpilot.model.state.membership import (
 from etcdpilot.model.state.restore_record import MiB
 from etcdpilot.model.steps.member_steps import PromoteLearner, RemoveMember
 from etcdpilot.model.steps.space_steps import DisarmNoSpace
-from etcdpilot.model.steps.step_facts import Trait
+from etcdpilot.model.steps.step_facts import Trait, has_step
 from etcdpilot.model.steps.steps import Step
 from etcdpilot.model.unreachable import NoAnswer
 from etcdpilot.planning.checks.adopted_checks import expired_originals, renewing_originals
@@ -52,7 +52,7 @@ def alarm_refusals(inputs: PlanningInput, steps: tuple[Step, ...]) -> Iterator[R
     """
     observed = inputs.observed.etcd
     blocked = [step for step in steps if Trait.BLOCKED_BY_ALARM in step.traits]
-    if any(isinstance(step, DisarmNoSpace) for step in steps):
+    if has_step(steps, DisarmNoSpace):
         blocked = [step for step in blocked if Trait.PAUSES_MEMBER not in step.traits]
     if observed.alarms and blocked:
         raised = ", ".join(sorted({alarm.type.value for alarm in observed.alarms}))

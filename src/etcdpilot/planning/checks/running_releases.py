@@ -83,7 +83,7 @@ def behind(inputs: PlanningInput) -> dict[str, LastRun]:
     wanted = inputs.wanted
     runs = {}
     for member, host in inputs.observed.with_hosts(wanted.members):
-        is_down = inputs.observed.membership.state_of(member.name) is MemberState.DOWN
+        is_down = inputs.observed.membership.is_down(member.name)
         if not is_down or is_as_found(wanted, host):
             continue
         run = last_run_of(inputs, member.name)
@@ -137,7 +137,7 @@ def missing_release_refusals(inputs: PlanningInput) -> Iterator[Refusal]:
 
     If etcdpilot installs the binaries, this concerns only adopted members without a quorum.
     """
-    if inputs.wanted.abilities.installs_binaries and not inputs.observed.membership.quorum.holds:
+    if inputs.wanted.abilities.installs_binaries and not inputs.has_quorum:
         yield from overwritten_release_refusals(inputs)
     if not inputs.wanted.abilities.runs_binaries_in_place:
         return

@@ -26,7 +26,7 @@ def new_address_refusals(inputs: PlanningInput) -> Iterator[Refusal]:
     """
     moved = tuple(moved_members(inputs))
     with_data = {name for name, host in inputs.observed.reachable.items() if host.data.has_member}
-    if moved and with_data <= set(moved) and not inputs.observed.membership.quorum.holds:
+    if moved and with_data <= set(moved) and not inputs.has_quorum:
         yield Refusal(
             f"{listed(moved)} cannot find each other at their new addresses.",
             "The member list in their data has the old peer URLs, and only a quorum can change it.",

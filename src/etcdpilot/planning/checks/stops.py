@@ -13,7 +13,7 @@ from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.etcd.database_files import DEADLINE
 from etcdpilot.model.member_refs import plain_name
 from etcdpilot.model.plans.plans import PlanningInput, Refusal
-from etcdpilot.model.state.membership import Membership, MemberState
+from etcdpilot.model.state.membership import Membership
 from etcdpilot.model.steps.member_steps import PromoteLearner
 from etcdpilot.model.steps.restore_steps import KeepDeletedFiles
 from etcdpilot.model.steps.step_facts import DataEffect, Trait, affected
@@ -91,7 +91,7 @@ def stop_refusals(
     promoted = {step.member for step in steps if isinstance(step, PromoteLearner)}
     for data in perishable:
         name, fate = data.member, first_decisive_effect(data, steps)
-        votes = members.state_of(name) is MemberState.VOTING or name in promoted
+        votes = members.is_voting(name) or name in promoted
         is_spare = members.quorum.holds and not votes and plain_name(name) not in members.may_serve
         if data.is_in_process and is_spare:
             continue
@@ -116,7 +116,7 @@ def needs_copy(data: PerishableData, steps: Sequence[Step], members: Membership)
         return True
     if fate is DataEffect.STOPS and not members.quorum.holds:
         return False
-    return members.state_of(data.member) is not MemberState.VOTING
+    return not members.is_voting(data.member)
 
 
 def stop_warnings(steps: Sequence[Step], perishable: Iterable[PerishableData]) -> Iterator[str]:

@@ -72,10 +72,7 @@ def install_steps(
     lacking: dict[Version, list[str]] = {}
     for name, host in observed.reachable.items():
         release = had[name].release if had and name in had else wanted.version
-        runs = (
-            isinstance(observed.etcd.members, Known)
-            and observed.membership.state_of(name) is not MemberState.DOWN
-        )
+        runs = isinstance(observed.etcd.members, Known) and not observed.membership.is_down(name)
         # The source may lack the last release, so the binary of an adopted member serves once more.
         has_last_release = release != wanted.version and host.binary == Known(release)
         if is_as_found(wanted, host) or has_last_release:
@@ -190,8 +187,7 @@ def out_of_reach_refusals(
     out_of_reach = tuple(
         each.name
         for each in wanted.members
-        if observed.membership.state_of(each.name) is MemberState.DOWN
-        and each.name not in observed.reachable
+        if observed.membership.is_down(each.name) and each.name not in observed.reachable
     )
     if out_of_reach and any(
         version.line != target.line for name, version in now.items() if name not in out_of_reach

@@ -8,7 +8,6 @@ from etcdpilot.model.advice import Advice
 from etcdpilot.model.member_refs import MemberRole, retired, role_of
 from etcdpilot.model.plans.plans import Plan, PlanningInput, Refusal
 from etcdpilot.model.spec.cluster import ClusterSpec
-from etcdpilot.model.state.membership import MemberState
 from etcdpilot.model.steps.member_steps import RemoveMember
 from etcdpilot.model.steps.step_facts import Trait
 from etcdpilot.model.steps.steps import Step
@@ -234,7 +233,7 @@ def with_differences(planned: Plan, inputs: PlanningInput, steps: tuple[Step, ..
     if not planned.steps:
         return planned
     if planned.continues:
-        steps = tuple(each.step for each in planned.steps)
+        steps = tuple(planned.bare_steps)
     changes = (*file_changes(inputs, steps), *consumer_changes(steps, inputs))
     return replace(planned, changes=changes, new_client_urls=changes_client_urls(inputs, steps))
 
@@ -299,11 +298,9 @@ def unfinished(wanted: ClusterSpec, agreed: Plan) -> tuple[str, ...]:
 
     Usually their hosts are unreachable. There are none if no member list is known.
     """
-    last = agreed.steps[-1].leaves if agreed.steps else agreed.start
-    if not last.states:
+    if not agreed.end.states:
         return ()
-    voting = {name for name, state in last.states if state is MemberState.VOTING}
-    return tuple(member.name for member in wanted.members if member.name not in voting)
+    return tuple(each.name for each in wanted.members if not agreed.end.is_voting(each.name))
 
 
 def voters_given_up(agreed: Plan) -> tuple[str, ...]:
@@ -314,11 +311,8 @@ def voters_given_up(agreed: Plan) -> tuple[str, ...]:
     """
     voters = agreed.start.voters
     given_up = []
-    for planned in agreed.steps:
-        if not isinstance(planned.step, RemoveMember) or planned.step.member not in voters:
-            continue
-        name = planned.step.member
+    for name in (step.member for step in agreed.steps_of(RemoveMember)):
         is_replaced = role_of(name) is MemberRole.RETIRED or retired(name) in voters
-        if not is_replaced:
+        if name in voters and not is_replaced:
             given_up.append(name)
     return tuple(given_up)

@@ -74,7 +74,7 @@ def correction_plan(
     if rejoining:
         warnings = api_server_warnings(rejoining[:1])
         plan = plan_of(inputs, rejoin_of(rejoining[0], inputs), (), warnings, without=WAS_READ)
-        return replace(plan, refusals=(*plan.refusals, *unhealthy_refusals(plan.steps)))
+        return plan.with_refusals(*unhealthy_refusals(plan.steps))
     if refusals or not working:
         return plan_of(inputs, refusals=refusals)
     return rolling_plan(inputs, working, running)
@@ -145,7 +145,7 @@ def api_server_warnings(members: Sequence[CorrectionFacts]) -> Iterator[str]:
 def can_restart_without_quorum_loss(member: CorrectionFacts, inputs: PlanningInput) -> bool:
     """Tell whether the member cannot vote, or is down while a quorum answers without it."""
     membership = inputs.observed.membership.directly_reached
-    is_outside = membership.state_of(member.correction.name) is MemberState.DOWN
+    is_outside = membership.is_down(member.correction.name)
     return not member.may_vote or (is_outside and membership.quorum.holds)
 
 

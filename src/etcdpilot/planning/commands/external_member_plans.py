@@ -117,7 +117,7 @@ def replace_plan(inputs: PlanningInput, name: str, peer_urls: tuple[str, ...]) -
     """Replace a member that is down or can never vote by an empty one; then as `join_plan`."""
     if name in inputs.observed.membership.out_of_reach:
         return unreachable_plan(inputs, f"replace {name}")
-    is_down = inputs.observed.membership.state_of(name) is MemberState.DOWN
+    is_down = inputs.observed.membership.is_down(name)
     if not (is_down or isinstance(inputs.entries.get(name), HiddenLearner)):
         return join_plan(inputs, name, peer_urls)
     return adding_plan(inputs, [*leave(inputs, name), AddLearner(name, peer_urls)])
@@ -161,7 +161,7 @@ def move_refusals(inputs: PlanningInput, name: str, *, listens_there: bool) -> I
 
 def adding_plan(inputs: PlanningInput, steps: Iterable[Step]) -> Plan:
     found = plan_of(inputs, steps)
-    return replace(found, refusals=(*found.refusals, *unhealthy_refusals(found.steps)))
+    return found.with_refusals(*unhealthy_refusals(found.steps))
 
 
 def unhealthy_refusals(steps: Sequence[PlannedStep]) -> Iterator[Refusal]:

@@ -10,6 +10,7 @@ from etcdpilot.model.reports.status import MemberRow, Status
 from etcdpilot.model.state.membership import Membership, MemberState
 from etcdpilot.model.steps.member_steps import AddLearner
 from etcdpilot.model.steps.restore_steps import ProveRestored
+from etcdpilot.model.steps.step_facts import has_step
 from etcdpilot.model.steps.steps import Step
 
 DOCTOR = Remedy("To find the cause:", Command("doctor"))
@@ -21,7 +22,7 @@ def verdict(status: Status, plan: Plan, done: Sequence[Step]) -> ClusterFailed |
     ClusterFailed if a member does not work that the plan has counted on. LeftUnhealthy for anything
     else, such as an alarm, or a member that was down before.
     """
-    expected = plan.steps[-1].leaves if plan.steps else plan.start
+    expected = plan.end
     rows = tuple(row for row in status.members if not is_next_task(row, expected, done))
     rows = tuple(row for row in rows if row.name not in status.stopped)
     if replace(status, members=rows).healthy:
@@ -38,7 +39,7 @@ def verdict(status: Status, plan: Plan, done: Sequence[Step]) -> ClusterFailed |
     why = "\n".join(reasons)
     if not ill and status.leader is None:  # an election may be under way
         return ClusterFailed(f"{status.name} has no leader after the change.", remedy=DOCTOR)
-    if any(expected.state_of(row.name) is MemberState.VOTING for row in ill):
+    if any(expected.is_voting(row.name) for row in ill):
         return ClusterFailed(
             f"{status.name} is not healthy after the change.", why=why, remedy=DOCTOR
         )
@@ -52,7 +53,7 @@ def is_next_task(row: MemberRow, expected: Membership, done: Sequence[Step]) -> 
     that somebody else manages, or a lost member that a restore has left out."""
     state = expected.state_of(row.name)
     if state is MemberState.ABSENT:
-        return row.state == state.value and any(isinstance(step, ProveRestored) for step in done)
+        return row.state == state.value and has_step(done, ProveRestored)
     return state is not MemberState.VOTING and any(
         isinstance(step, AddLearner) and step.member == row.name for step in done
     )

@@ -9,8 +9,8 @@ from etcdpilot.model.member_refs import plain_name
 from etcdpilot.model.plans.plans import Plan, PlanningInput, Refusal
 from etcdpilot.model.spec import kubeadm
 from etcdpilot.model.spec.cluster import ClusterSpec
-from etcdpilot.model.state.membership import MemberState
 from etcdpilot.model.steps.adoption_steps import StartControlPlane, StopControlPlane
+from etcdpilot.model.steps.step_facts import membership_after
 from etcdpilot.model.steps.steps import StartMembers, Step, StopMembers
 from etcdpilot.planning.checks import node_checks
 from etcdpilot.planning.checks.data_checks import (
@@ -100,13 +100,11 @@ def control_plane_steps(
     inputs: PlanningInput, before: tuple[Step, ...], *, always: bool = False
 ) -> Iterator[StartControlPlane]:
     """For nodes whose members vote after the steps `before`, and whose manifests were moved."""
-    members = inputs.observed.membership
-    for step in before:
-        members = step.after(members)
+    members = membership_after(before, inputs.observed.membership)
     names = tuple(
         name
         for name, node in node_checks.control_planes(inputs).items()
-        if (always or node.parked) and members.state_of(name) is MemberState.VOTING
+        if (always or node.parked) and members.is_voting(name)
     )
     if names and members.quorum.holds:
         yield StartControlPlane(names)

@@ -72,10 +72,10 @@ def rescue_plan(inputs: PlanningInput, *, new_authority: bool) -> Plan:
         return certificates_for_restore(inputs, new_authority=new_authority)
     ended = recorded.rotation is None and just_rotated(recorded, inputs.now)
     backup = (FINAL_BACKUP,) if owes_final_backup(recorded, inputs.now) else ()
-    if (ended or backup) and inputs.observed.membership.quorum.holds:
+    if (ended or backup) and inputs.has_quorum:
         return plan_of(inputs, (*updates_due(inputs), *backup), warnings=consumer_warnings(inputs))
     standing = (
-        *data_refusals(inputs, formed=True, only_starting=inputs.observed.membership.quorum.holds),
+        *data_refusals(inputs, formed=True, only_starting=inputs.has_quorum),
         *no_rescue_now(inputs, new_authority=new_authority),
         *returned_refusals(inputs),
     )
@@ -112,7 +112,7 @@ def certificates_for_restore(inputs: PlanningInput, *, new_authority: bool) -> P
 
 
 def can_renew_while_running(inputs: PlanningInput) -> bool:
-    return inputs.observed.membership.quorum.holds and not any(no_authority_to_sign(inputs))
+    return inputs.has_quorum and not any(no_authority_to_sign(inputs))
 
 
 def is_last_phase(step: Step) -> bool:
@@ -193,7 +193,7 @@ def every_file(inputs: PlanningInput) -> Files:
 def files_due(inputs: PlanningInput) -> Files:
     """While there is a quorum, adopted members with valid certificates go on running."""
     files, hosts = all_changes(inputs, every_file(inputs)), inputs.observed.reachable
-    if not inputs.observed.membership.quorum.holds or is_under_way(inputs.recorded):
+    if not inputs.has_quorum or is_under_way(inputs.recorded):
         return files
     names = expired_adopted(inputs) or [
         name for name in files if not is_untouched(inputs.wanted, hosts[name])

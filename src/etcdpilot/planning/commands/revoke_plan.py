@@ -149,7 +149,7 @@ def first_lists_warning(inputs: PlanningInput) -> str:
 
 def unfinished_refusals(inputs: PlanningInput, first_lists: Plan) -> Iterator[Refusal]:
     """Refuse if the plan for the `first_lists` would also change the members or their release."""
-    steps = (each.step for each in first_lists.steps)
+    steps = first_lists.bare_steps
     titles = [step.title for step in steps if Trait.RESHAPES in step.traits]
     if titles:
         yield Refusal(

@@ -66,7 +66,7 @@ def password_plan(
 
 
 def no_member(inputs: PlanningInput) -> Refusal:
-    if inputs.observed.membership.quorum.holds:
+    if inputs.has_quorum:
         return Refusal(
             "The password of root can only be set on the host of a member.",
             "The hosts of the working members cannot be reached.",

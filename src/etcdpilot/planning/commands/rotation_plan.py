@@ -249,7 +249,7 @@ def program_renewals(inputs: PlanningInput) -> Iterator[UpdateConsumer]:
 
 def last_program_renewals(inputs: PlanningInput) -> Iterator[UpdateConsumer]:
     """On the way to http. Without a quorum, they could not work with new certificates either."""
-    if inputs.observed.membership.quorum.holds:
+    if inputs.has_quorum:
         yield from program_renewals(replace(inputs, wanted=with_certificates(inputs.wanted)))
 
 
@@ -349,14 +349,11 @@ def rotation_plan(
         steps = (*steps, *renewals(renewable, inputs))  # the rest of this phase
     steps = (*steps, *later_phases(inputs, steps, until, renewable))
     found = planned(inputs, steps)
-    found = replace(
-        found,
-        refusals=(*found.refusals, *unreachable_consumers(inputs), *stranded_consumers(inputs)),
-    )
+    found = found.with_refusals(*unreachable_consumers(inputs), *stranded_consumers(inputs))
     if allow_client_lockout or not old or not drops_old_authority(found):
         return found
     refusal = lockout_refusal(old, can_renew=signs_new(recorded))
-    return replace(found, refusals=(*found.refusals, refusal))
+    return found.with_refusals(refusal)
 
 
 def signs_new(recorded: RecordedState) -> bool:
@@ -440,7 +437,7 @@ def later_phases(
 
 
 def drops_old_authority(plan: Plan) -> bool:
-    steps = (each.step for each in plan.steps)
+    steps = plan.bare_steps
     return any(
         isinstance(step, AdvanceCaRotation) and step.to is RotationPhase.RETIRING for step in steps
     )
@@ -502,11 +499,11 @@ def files_of_kind(inputs: PlanningInput, name: str, *kinds: type) -> tuple[FileS
 
 def planned(inputs: PlanningInput, steps: tuple[Step, ...]) -> Plan:
     found = plan_of(inputs, steps)
-    return replace(found, warnings=(*found.warnings, *words_for_clients(found)))
+    return found.with_warnings(*words_for_clients(found))
 
 
 def words_for_clients(found: Plan) -> Iterator[Advice]:
-    for number, step in enumerate((each.step for each in found.steps), 1):
+    for number, step in enumerate(found.bare_steps, 1):
         # Before the first step, the question asks for it.
         if isinstance(step, AdvanceCaRotation) and step.to in CLIENTS_FOLLOW and number > 1:
             clients, until = CLIENTS_FOLLOW[step.to]

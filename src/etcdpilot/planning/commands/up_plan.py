@@ -10,7 +10,7 @@ from copy import replace
 from etcdpilot.model.plans.plans import Plan, PlanningInput
 from etcdpilot.model.spec.cluster import ClusterSpec, MemberSpec
 from etcdpilot.model.spec.files import Files, FileSpec, Text
-from etcdpilot.model.state.membership import MemberState, Quorum
+from etcdpilot.model.state.membership import Quorum
 from etcdpilot.model.state.observation import HostObservation
 from etcdpilot.model.state.recorded_state import LastRun
 from etcdpilot.model.steps.certificate_steps import IssueOperatorCertificate
@@ -204,7 +204,7 @@ def files_needed_to_start(inputs: PlanningInput, had: dict[str, LastRun]) -> Fil
     stopped = [
         each.name
         for each in inputs.wanted.members
-        if states.state_of(each.name) is MemberState.DOWN
+        if states.is_down(each.name)
         and not (each.name in hosts and is_as_found(inputs.wanted, hosts[each.name]))
     ]
     files = {name: inputs.files[name] for name in stopped}
@@ -233,4 +233,4 @@ def is_needed(wanted: ClusterSpec, file: FileSpec, host: HostObservation) -> boo
 
 def is_housekeeping(plan: Plan) -> bool:
     """Whether a plan needs no restart, and only finishes what was interrupted."""
-    return not plan.refusals and all(Trait.HOUSEKEEPING in each.step.traits for each in plan.steps)
+    return not plan.refusals and all(Trait.HOUSEKEEPING in step.traits for step in plan.bare_steps)

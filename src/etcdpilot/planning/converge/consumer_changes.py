@@ -15,6 +15,7 @@ from etcdpilot.model.spec.consumers import ConsumerObservation, ConsumerSpec, Pr
 from etcdpilot.model.spec.files import AuthorityBundle, FileSpec, LeafKey
 from etcdpilot.model.steps.consumer_steps import UpdateConsumer
 from etcdpilot.model.steps.member_steps import PromoteLearner, RemoveMember
+from etcdpilot.model.steps.step_facts import has_step
 from etcdpilot.model.steps.steps import RestartMember, Step
 from etcdpilot.model.steps.user_steps import EnableAuthentication
 from etcdpilot.planning.checks.file_differences import differing
@@ -318,8 +319,8 @@ def consumer_refusals(inputs: PlanningInput, steps: Sequence[Step]) -> Iterator[
     What is wrong already does not count, because it must not block a repair.
     """
     moved = {step.consumer for step in steps if isinstance(step, UpdateConsumer) and step.urls}
-    removes = any(isinstance(step, RemoveMember) for step in steps)
-    enables = any(isinstance(step, EnableAuthentication) for step in steps)
+    removes = has_step(steps, RemoveMember)
+    enables = has_step(steps, EnableAuthentication)
     for consumer, observed in reachable(inputs):
         access = access_for(consumer, observed, inputs)
         if lacks_server_name(consumer, observed, inputs) and (

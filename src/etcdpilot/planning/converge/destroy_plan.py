@@ -56,7 +56,7 @@ def destroy_plan(
     files is stopped and its data renamed, and it keeps its own files.
     """
     wanted, hosts = inputs.wanted, inputs.observed.reachable
-    machines = [each for each in (*wanted.members, *wanted.former) if each.name in hosts]
+    machines = [each for each in wanted.machines if each.name in hosts]
     untouched = [each for each in machines if has_begun and is_untouched(wanted, hosts[each.name])]
     machines = [each for each in machines if each not in untouched]
     if refusals := (*takeover_refusals(inputs), *refused(inputs, machines, gone)):

@@ -15,7 +15,6 @@ from etcdpilot.model.edits import SpecEdit
 from etcdpilot.model.plans.plans import Plan, PlanningInput, Refusal
 from etcdpilot.model.spec.cluster import ClusterSpec, MemberSpec
 from etcdpilot.model.spec.files import Files, Text
-from etcdpilot.model.state.membership import MemberState
 from etcdpilot.model.state.observation import Observation
 from etcdpilot.model.state.rotation import RotationPhase
 from etcdpilot.model.steps.certificate_steps import IssueOperatorCertificate
@@ -189,9 +188,7 @@ def tls_migration_refusals(inputs: PlanningInput) -> Iterator[Refusal]:
     observed, names = inputs.observed.membership, inputs.wanted.names
     later = {each.name for each in out_of_reach(inputs) if not each.retire}
     # A voter that leaves waits for those, and would keep the old scheme meanwhile.
-    is_waiting = any(
-        observed.state_of(name) is MemberState.VOTING for name in observed.names - names
-    )
+    is_waiting = any(observed.is_voting(name) for name in observed.names - names)
     absent = names - observed.names - (set() if is_waiting else later)
     if joining := sorted(absent | (names & observed.learners)):
         are_new = absent == set(joining) and not any(x.retire for x in inputs.wanted.members)

@@ -16,6 +16,7 @@ from etcdpilot.model.state.membership import MemberState
 from etcdpilot.model.state.observation import HostObservation, Observation
 from etcdpilot.model.state.recorded_state import LastRun
 from etcdpilot.model.steps.member_steps import MoveLeader, UpdateMember
+from etcdpilot.model.steps.step_facts import membership_after
 from etcdpilot.model.steps.steps import InstallBinaries, MoveData, Step, StopMembers, WriteFiles
 from etcdpilot.planning.checks.adopted_checks import cannot_start_as_found, is_as_found
 from etcdpilot.planning.checks.certificate_needs import authority_steps
@@ -168,9 +169,7 @@ def once_started(inputs: PlanningInput, old_runs: dict[str, LastRun]) -> Observa
         if name in old_runs and isinstance(host, Known):
             host = Known(host_once_started(host.value, old_runs[name]))
         hosts.append((name, host))
-    membership = observed.membership
-    for step in service_order.start_steps(inputs):
-        membership = step.after(membership)
+    membership = membership_after(service_order.start_steps(inputs), observed.membership)
     etcd = observed.etcd
     if not isinstance(etcd.members, Known):
         entries = tuple(recorded_members(inputs))
@@ -186,7 +185,7 @@ def host_once_started(host: HostObservation, run: LastRun) -> HostObservation:
 
 def recorded_members(inputs: PlanningInput) -> Iterator[MemberEntry]:
     """Yield the member list as it was when the cluster last answered."""
-    members = {member.name: member for member in (*inputs.wanted.members, *inputs.wanted.former)}
+    members = {member.name: member for member in inputs.wanted.machines}
     for name, member_id in inputs.recorded.member_ids:
         member = members.get(name)
         if member is not None and member.retire == member_id:
@@ -213,7 +212,7 @@ def peer_url_updates(inputs: PlanningInput, reasons: dict[str, str]) -> Iterator
             continue
         if entry.is_learner:  # see `learners_to_add_again`
             continue
-        if not entry.is_at(member.advertise_peer_urls) and inputs.observed.membership.quorum.holds:
+        if not entry.is_at(member.advertise_peer_urls) and inputs.has_quorum:
             yield UpdateMember(member.name, as_hex(entry.id), member.advertise_peer_urls)
 
 
@@ -239,11 +238,7 @@ def start_stopped_members(
     """
     wanted = inputs.wanted
     observed = inputs.observed
-    silent = {
-        name: files
-        for name, files in changes.items()
-        if observed.membership.state_of(name) is MemberState.DOWN
-    }
+    silent = {name: files for name, files in changes.items() if observed.membership.is_down(name)}
     # A member without its data keeps its release, too: its disk may only be missing. But the
     # source may lack that release by now, which must not keep the others from starting.
     installs = tuple(install_steps(wanted, observed, behind(inputs)))
@@ -251,7 +246,7 @@ def start_stopped_members(
     later = tuple(step for step in installs if lost.keys() >= set(step.members))
     yield from (step for step in installs if step not in later)
     for name, place in data_elsewhere(wanted, observed).items():
-        if observed.membership.state_of(name) is MemberState.DOWN:
+        if observed.membership.is_down(name):
             yield MoveData(
                 name,
                 place,
@@ -313,7 +308,7 @@ def writes_without_restart(
     writes = {
         name: files
         for name, files in changes.items()
-        if name not in reasons and observed.membership.state_of(name) is not MemberState.DOWN
+        if name not in reasons and not observed.membership.is_down(name)
     }
     if writes:
         yield WriteFiles(tuple(writes.items()), because=FILES_DIFFER)
@@ -357,7 +352,7 @@ def with_reverts(inputs: PlanningInput, changes: Files) -> Files:
         return changes
     platform, changes = platform_of(inputs.wanted), dict(changes)
     for member, host in inputs.observed.with_hosts(inputs.wanted.members):
-        is_voting = inputs.observed.membership.state_of(member.name) is MemberState.VOTING
+        is_voting = inputs.observed.membership.is_voting(member.name)
         if is_voting and any(not each.may_be_old for each in platform.drift(host)):
             changed = changes.get(member.name, ())
             reverting = filter(platform.reverts_drift, inputs.files[member.name])

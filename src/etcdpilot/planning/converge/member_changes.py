@@ -99,7 +99,7 @@ def out_of_reach(inputs: PlanningInput) -> list[MemberSpec]:
     return [
         member
         for member in inputs.wanted.members
-        if inputs.observed.membership.state_of(member.name) is MemberState.ABSENT
+        if inputs.observed.membership.is_absent(member.name)
         and member.name in inputs.observed.unreachable
     ]
 
@@ -111,7 +111,7 @@ def replaces(member: MemberSpec, leaving: str, inputs: PlanningInput) -> bool:
     must, except those that have a replacement of their own.
     """
     old = retired(member.name)
-    if inputs.observed.membership.state_of(old) is MemberState.VOTING:
+    if inputs.observed.membership.is_voting(old):
         return leaving == old
     return role_of(leaving) is not MemberRole.RETIRED
 
@@ -177,11 +177,7 @@ def leaving(inputs: PlanningInput) -> tuple[list[str], list[str]]:
         for member in inputs.wanted.members
         if replaces_on_same_host(member, inputs)
     }
-    healthy = [
-        name
-        for name in unwanted
-        if observed.state_of(name) is MemberState.VOTING and name not in in_the_way
-    ]
+    healthy = [name for name in unwanted if observed.is_voting(name) and name not in in_the_way]
     return [name for name in unwanted if name not in healthy], healthy
 
 
@@ -249,7 +245,7 @@ def peers_when_joining(
     present or earlier cluster file are left out.
     """
     observed = inputs.observed.membership
-    ours = {each.name for each in (*inputs.wanted.members, *inputs.wanted.former)} - {member.name}
+    ours = {each.name for each in inputs.wanted.machines} - {member.name}
     listed_peers = (name for name in sorted(peers) if name in ours)
     return tuple(
         (name, peers[name])

@@ -242,7 +242,7 @@ def occupied_host_refusals(inputs: PlanningInput) -> Iterator[Refusal]:
     """Refuse a new member on a host where another member of the cluster still is."""
     observed = inputs.observed.membership
     for member in inputs.wanted.members:
-        if observed.state_of(member.name) is not MemberState.ABSENT:
+        if not observed.is_absent(member.name):
             continue
         for old in sorted(members_on_same_host(member, inputs) - {retired(member.name)}):
             yield Refusal(
@@ -356,7 +356,7 @@ def same_host_refusals(inputs: PlanningInput) -> Iterator[Refusal]:
     if len(observed.voters) == 1:
         return
     for member in inputs.wanted.members:
-        old_one_votes = observed.state_of(retired(member.name)) is MemberState.VOTING
+        old_one_votes = observed.is_voting(retired(member.name))
         if not (old_one_votes and replaces_on_same_host(member, inputs)):
             continue
         if observed.unusable:

@@ -6,7 +6,6 @@ from etcdpilot.model.plans.plans import PlanningInput, Refusal
 from etcdpilot.model.reports.hardware import shortcomings
 from etcdpilot.model.sentences import listed
 from etcdpilot.model.spec.cluster import ClusterSpec
-from etcdpilot.model.state.membership import MemberState
 from etcdpilot.model.state.observation import HostObservation, Observation
 from etcdpilot.model.steps.step_facts import HAS_FORMED
 from etcdpilot.model.steps.steps import StartMembers, Step, StopMembers, WriteFiles
@@ -64,7 +63,7 @@ def waiting_with_other_token(inputs: PlanningInput) -> tuple[str, ...]:
     waiting = []
     for member in wanted.members:
         host = inputs.observed.reachable.get(member.name)
-        has_joined = inputs.observed.membership.state_of(member.name) is MemberState.VOTING
+        has_joined = inputs.observed.membership.is_voting(member.name)
         if host is None or not host.runs or has_joined:
             continue
         in_force = discovery_options(options_in_force(host))

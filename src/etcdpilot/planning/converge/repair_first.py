@@ -45,7 +45,7 @@ def repair_first(refused: Plan, inputs: PlanningInput) -> Plan:
     TLS that blocks a repair gets advice on which edit to revert. Any other plan is returned as it
     is.
     """
-    if not (inputs.has_formed and inputs.observed.membership.quorum.holds):
+    if not (inputs.has_formed and inputs.has_quorum):
         return refused
     # An alarm stops all other changes, and NOSPACE is not repaired while a member is down.
     is_blocked = refused.refusals and (lost_members(inputs) or inputs.observed.etcd.alarms)
@@ -84,7 +84,7 @@ def without_failed_successors(inputs: PlanningInput) -> Plan | None:
         )
         for name, entry in inputs.entries.items()
         if name in failed
-        and observed.membership.state_of(retired(name)) is MemberState.VOTING
+        and observed.membership.is_voting(retired(name))
         and observed.membership.state_of(name) in (MemberState.DOWN, MemberState.ADDED)
     ]
     if not steps or not observed.membership.quorum.holds:
@@ -122,7 +122,7 @@ def before_other_removals(steps: Iterable[Step], inputs: PlanningInput) -> Plan 
 
 def is_given_up(name: str, inputs: PlanningInput) -> bool:
     """Tell whether removing this member gives up a working voter that no other one replaces."""
-    is_running = inputs.observed.membership.state_of(name) is MemberState.VOTING
+    is_running = inputs.observed.membership.is_voting(name)
     return is_running and role_of(name) is not MemberRole.RETIRED
 
 
@@ -132,7 +132,7 @@ def lost_members(inputs: PlanningInput) -> tuple[str, ...]:
     return tuple(
         member.name
         for member in inputs.wanted.members
-        if observed.membership.state_of(member.name) is MemberState.DOWN
+        if observed.membership.is_down(member.name)
         and (member.name in observed.unreachable or member.name in without_data)
     )
 

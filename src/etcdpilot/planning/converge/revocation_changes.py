@@ -80,7 +80,7 @@ def seen_certificates(inputs: PlanningInput) -> dict[KeyOwner, list[CertificateF
     """
     wanted, observed, operator = inputs.wanted, inputs.observed, inputs.recorded.operator
     seen = {OPERATOR_OWNER: [operator] if operator else []}
-    for member, host in observed.with_hosts((*wanted.members, *wanted.former)):
+    for member, host in observed.with_hosts(wanted.machines):
         leaves = [facts for _, facts in host.certificates if not facts.is_ca]
         seen.setdefault(KeyOwner.of_member(member), []).extend(leaves)
     for consumer in wanted.consumers:

@@ -10,7 +10,6 @@ from etcdpilot.model.plans.plans import PlanningInput
 from etcdpilot.model.sentences import listed
 from etcdpilot.model.spec.cluster import MemberSpec
 from etcdpilot.model.spec.files import AuthorityBundle, Files, FileSpec, ProvidedFile
-from etcdpilot.model.state.membership import MemberState
 from etcdpilot.model.state.observation import HostObservation, Observation
 from etcdpilot.model.steps.adoption_steps import MoveIntoService
 from etcdpilot.model.steps.member_steps import UpdateMember
@@ -94,9 +93,7 @@ def leaving_but_needed(
     if not leaving or once_others_run({*lost, *leaving, *crashing_members(inputs)}, observed).holds:
         return ()
     stopped = [
-        name
-        for name in leaving
-        if observed.membership.state_of(name) is MemberState.DOWN and can_start(name, observed)
+        name for name in leaving if observed.membership.is_down(name) and can_start(name, observed)
     ]
     hosts = [observed.host_name(name) for name in stopped]
     return tuple(host for host in hosts if host not in started)
@@ -104,7 +101,7 @@ def leaving_but_needed(
 
 def is_silent(member: MemberSpec, observed: Observation) -> bool:
     """Tell whether a member is down while its host is reachable, so that it can be started."""
-    is_down = observed.membership.state_of(member.name) is MemberState.DOWN
+    is_down = observed.membership.is_down(member.name)
     return is_down and member.name in observed.reachable
 
 

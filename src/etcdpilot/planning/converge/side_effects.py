@@ -26,7 +26,7 @@ ACCESS = "`repair` changes no users or roles."
 
 def configures(plan: Plan) -> bool:
     """Tell whether the plan writes etcd settings, or changes a running member."""
-    steps = [each.step for each in plan.steps]
+    steps = plan.bare_steps
     for step in steps:
         if not isinstance(step, WriteFiles) or step.is_for_timers:
             continue
@@ -46,8 +46,7 @@ def unfinished_change(plan: Plan, inputs: PlanningInput, move: Move) -> Refusal 
     staying = {as_hex(entry.id) for name, entry in inputs.entries.items() if name in others}
     if move.cure is Cure.REBUILD:
         return None
-    for planned in plan.steps:
-        step = planned.step
+    for step in plan.bare_steps:
         upgrades = isinstance(step, InstallBinaries) and any(
             running.get(name, step.version) != step.version
             for name in step.members
@@ -89,7 +88,7 @@ def without_user_changes(plan: Plan, inputs: PlanningInput, by_hand: Remedy) -> 
     The plan is refused instead if no other step is left, or if a restart or a consumer's update
     follows them, which may need them. `by_hand` is the advice in that refusal.
     """
-    steps = [each.step for each in plan.steps]
+    steps = plan.bare_steps
     changes = list(filter(changes_access, steps))
     if not changes:
         return plan
@@ -108,7 +107,7 @@ def without_user_changes(plan: Plan, inputs: PlanningInput, by_hand: Remedy) -> 
             "REF-001",
             facts={"topic": Topic.CONSENT.value},
         )
-        return replace(plan, refusals=(refusal,))
+        return plan.refused(refusal)
     warnings = (each for each in plan.warnings if each not in obsolete)
     as_planned = replace(inputs, observed=replace(inputs.observed, membership=plan.start))
     return replace(

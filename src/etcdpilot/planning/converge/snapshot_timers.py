@@ -9,9 +9,14 @@ from etcdpilot.model.reports.backups import MissingSchedule
 from etcdpilot.model.sentences import listed
 from etcdpilot.model.spec.cluster import ClusterSpec, MemberSpec
 from etcdpilot.model.spec.files import FileSpec
-from etcdpilot.model.state.membership import MemberState
 from etcdpilot.model.steps.member_steps import RemoveMember
-from etcdpilot.model.steps.step_facts import FOR_TIMERS, Trait, hosts_changed_by
+from etcdpilot.model.steps.step_facts import (
+    FOR_TIMERS,
+    Trait,
+    has_step,
+    hosts_changed_by,
+    membership_after,
+)
 from etcdpilot.model.steps.steps import FreeHosts, InstallBinaries, Step, WriteFiles
 from etcdpilot.model.steps.timer_steps import StartTimers, StopTimers
 from etcdpilot.model.steps.user_steps import EnableAuthentication
@@ -35,10 +40,8 @@ def with_member_schedules(inputs: PlanningInput, steps: Sequence[Step]) -> tuple
     They come after the members' own steps, because new members have etcdctl and their certificates
     by then. A member that does not vote after those steps gets its timer once it does.
     """
-    after = inputs.observed.membership
-    for step in steps:
-        after = step.after(after)
-    voting = {name for name, state in after.states if state is MemberState.VOTING}
+    after = membership_after(steps, inputs.observed.membership)
+    voting = set(filter(after.is_voting, after.names))
     return (*steps, *schedule_steps(inputs, steps, voting))
 
 
@@ -80,7 +83,7 @@ def without_timer_steps(plan: Plan) -> tuple[Step, ...]:
             return step.is_for_timers
         return Trait.SWITCHES_TIMERS in step.traits
 
-    return tuple(each.step for each in plan.steps if not is_for_timers(each.step))
+    return tuple(step for step in plan.bare_steps if not is_for_timers(step))
 
 
 def own_timers(inputs: PlanningInput) -> dict[str, BackupTimer]:
@@ -205,8 +208,8 @@ def other_backups(wanted: ClusterSpec) -> Remedy:
 
 def schedule_warnings(inputs: PlanningInput, steps: Sequence[Step]) -> Iterator[Advice]:
     """Warn if this plan leaves members without snapshots, or snapshots without their member."""
-    enables_auth = any(isinstance(step, EnableAuthentication) for step in steps)
-    stops_timers = any(isinstance(step, StopTimers) for step in steps)
+    enables_auth = has_step(steps, EnableAuthentication)
+    stops_timers = has_step(steps, StopTimers)
     if (enables_auth or stops_timers) and (missing := missing_snapshots(inputs, steps)):
         yield Remedy(missing.what, missing.command)
     if losing := losing_root(inputs):

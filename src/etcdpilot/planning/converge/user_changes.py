@@ -28,7 +28,7 @@ from etcdpilot.model.spec.users import (
 )
 from etcdpilot.model.steps.consumer_steps import UpdateConsumer
 from etcdpilot.model.steps.member_steps import UpdateMember
-from etcdpilot.model.steps.step_facts import Trait
+from etcdpilot.model.steps.step_facts import Trait, has_step
 from etcdpilot.model.steps.steps import Step
 from etcdpilot.model.steps.user_steps import (
     DisableAuthentication,
@@ -84,7 +84,7 @@ def with_users(inputs: PlanningInput, steps: Sequence[Step]) -> tuple[Step, ...]
     if auth.enabled and not (observed.enabled and observed.checked):
         last.append(EnableAuthentication(tuple(each.title for each in inputs.wanted.consumers)))
     is_independent = observed.enabled and observed.checked and not needs_tls_migration(inputs)
-    is_independent &= not any(isinstance(step, UpdateConsumer) for step in steps)
+    is_independent &= not has_step(steps, UpdateConsumer)
     if is_independent and any(takes_access(step, auth) for step in (*first, *last)):
         return (*first, *last, *steps)
     to_http = changes_to_http(inputs)  # from its first restart on, a certificate is no login
@@ -192,7 +192,7 @@ def user_refusals(inputs: PlanningInput, steps: Iterable[Step]) -> Iterator[Refu
     yield from operator_refusals(inputs, inputs.recorded.operator)
     yield from member_backup_refusals(inputs)
     yield from release_refusals(inputs.wanted)
-    if not any(isinstance(step, EnableAuthentication) for step in steps):
+    if not has_step(steps, EnableAuthentication):
         return
     for title, consumer in inputs.observed.consumers:
         if isinstance(consumer, Unknown):
@@ -250,7 +250,7 @@ def unknown_password_refusals(
     for consumer, settings in reachable(inputs):
         if consumer.title in updated and settings.password == UNKNOWN_PASSWORD:
             needs[consumer.etcd_user] = f"{consumer.title} logs in with it"
-    if any(isinstance(step, EnableAuthentication) for step in steps):
+    if has_step(steps, EnableAuthentication):
         why = "Any client could have set it, because authentication is not enabled yet"
         needs = dict.fromkeys(observed.unknown_passwords, why) | needs
     if auth.enabled and changes_to_http(inputs):
@@ -366,7 +366,7 @@ def user_warnings(inputs: PlanningInput, steps: Sequence[Step]) -> Iterator[Advi
     if inputs.has_formed and isinstance(inputs.observed.users, Unknown):
         yield f"Users and roles were not compared with the cluster file: {inputs.observed.users.why}."
     observed = present(inputs)
-    is_about_users = any(isinstance(step, SaveUser) for step in steps)
+    is_about_users = has_step(steps, SaveUser)
     names = observed.unknown_passwords if observed else ()
     if not is_about_users:  # whoever has named a file, or has changed one, expects it to count
         unusable = {each.user for each in inputs.recorded.unusable_passwords}
@@ -376,7 +376,7 @@ def user_warnings(inputs: PlanningInput, steps: Sequence[Step]) -> Iterator[Advi
             f"The password of {listed(tuple(map(quoted, names)))} stays as it is. This machine does not have it.",
             advice_on_passwords(inputs, names),
         )
-    if any(isinstance(step, EnableAuthentication) for step in steps):
+    if has_step(steps, EnableAuthentication):
         if not wanted.encrypted:
             yield "Without TLS, the passwords of users can be read on the network."
         names = tuple(user.name for user in wanted.auth.users)

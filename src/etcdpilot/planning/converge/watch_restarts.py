@@ -11,11 +11,11 @@ from copy import replace
 from etcdpilot.model.advice import Advice, Remedy
 from etcdpilot.model.plans.plans import PlanningInput
 from etcdpilot.model.sentences import listed
-from etcdpilot.model.state.membership import Membership, MemberState
+from etcdpilot.model.state.membership import Membership
 from etcdpilot.model.state.recorded_state import OpenWatches, how_to_end
 from etcdpilot.model.steps.certificate_steps import RevokeCertificates
 from etcdpilot.model.steps.member_steps import MoveLeader
-from etcdpilot.model.steps.step_facts import Trait, hosts_with_trait
+from etcdpilot.model.steps.step_facts import Trait, has_step, hosts_with_trait, membership_after
 from etcdpilot.model.steps.steps import InstallBinaries, RestartMember, Step
 from etcdpilot.model.steps.user_steps import DisableAuthentication, takes_access
 from etcdpilot.planning.checks.general_checks import OptOuts, plan_of
@@ -47,7 +47,7 @@ def has_ended(name: str, inputs: PlanningInput) -> bool:
     if host is None or host.silent_node:
         return False
     if not host.runs:
-        return inputs.observed.membership.state_of(name) is not MemberState.VOTING
+        return not inputs.observed.membership.is_voting(name)
     if mark := dict(watches.processes)[name]:
         return platform_of(inputs.wanted).process_mark(host) != mark
     age = host.machine.clock - host.started
@@ -67,13 +67,11 @@ def with_watches_ended(
     restart that an earlier command has left open is appended too. `without` are the opt-outs of
     the plan.
     """
-    after = inputs.observed.membership
-    for step in steps:
-        after = step.after(after)
+    after = membership_after(steps, inputs.observed.membership)
     names = [
         name
         for name in members_with_watches(inputs, steps, resumes=resumes)
-        if after.state_of(name) is MemberState.VOTING
+        if after.is_voting(name)
         and name in inputs.wanted.names.intersection(inputs.observed.reachable)
     ]
     if not names or after.quorum.tolerance < 1:
@@ -110,13 +108,13 @@ def is_revoking(inputs: PlanningInput, steps: Sequence[Step]) -> bool:
     """Tell whether connections with revoked certificates are among those to end."""
     earlier = inputs.recorded.open_watches
     is_open = earlier is not None and earlier.has_revoked
-    return is_open or any(isinstance(step, RevokeCertificates) for step in steps)
+    return is_open or has_step(steps, RevokeCertificates)
 
 
 def may_run(name: str, membership: Membership, inputs: PlanningInput) -> bool:
     """Tell whether a member answers, or is not known to be stopped."""
     host = inputs.observed.reachable.get(name)
-    return membership.state_of(name) is MemberState.VOTING or host is None or host.runs
+    return membership.is_voting(name) or host is None or host.runs
 
 
 def starts_anew(name: str, step: Step, inputs: PlanningInput) -> bool:

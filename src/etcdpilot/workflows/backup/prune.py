@@ -27,7 +27,7 @@ from etcdpilot.backups.stream.chain_retention import delete_segments, expired_se
 from etcdpilot.backups.verification import is_as_saved
 from etcdpilot.libs.snapshot.values import Manifest, RetentionPolicy
 from etcdpilot.model.advice import Command, Remedy, mention
-from etcdpilot.model.errors import EtcdpilotError, HostFailed, Outdated, SpecError
+from etcdpilot.model.errors import EtcdpilotError, HostFailed, SpecError
 from etcdpilot.model.knowledge import Known, Unknown
 from etcdpilot.model.spec.backups import StreamSpec
 from etcdpilot.model.spec.cluster import ClusterSpec
@@ -280,7 +280,7 @@ async def prune_both(
             outdated, newest = await ask_for_newest_patiently(context)
         match outdated:
             case Known(lag) if every:
-                raise Outdated(lag.what, why=lag.why, remedy=lag.remedy)
+                raise lag.error
             case Known(lag):
                 warning = (
                     f"{lag.what} So no backup is deleted. {mention('plan')} says how to catch up."

@@ -57,7 +57,6 @@ from etcdpilot.workflows.change.matching_keys import look_and_compare
 from etcdpilot.workflows.change.member_copies import MemberReader, unread
 from etcdpilot.workflows.change.returned_members import answering_on_left_hosts
 from etcdpilot.workflows.change.voter_agreement import (
-    refused,
     serving_and_set_aside,
     with_last_copies_kept,
     with_voters_agreeing,
@@ -148,7 +147,7 @@ async def with_copies_checked(
     apart = serving_apart(evidence)
     refusal = checks.unseen_quorum_refusal(plan, affected, copies)
     if refusal := refusal or checks.unread_quorum_refusal(apart, affected, copies):
-        return CheckedPlan(refused(plan, refusal))
+        return CheckedPlan(plan.refused(refusal))
     leaving_copies = [each for each in copies if affected.gives_up(each)]
     given_up = tuple(given_up_beside(copies, leaving_copies, consent.keeps))
     plan = await with_deleted_files_copied(plan, given_up, context)
@@ -221,7 +220,7 @@ async def with_renewal_judged(
         return plan
     second = (await evidence_for_plan(context, to_read)).copies
     refusal = renewal_refusal(affected, voters, second, first)
-    return refused(plan, refusal) if refusal else plan
+    return plan.refused(refusal) if refusal else plan
 
 
 async def with_stops_judged(plan: Plan, context: ClusterContext) -> Plan:

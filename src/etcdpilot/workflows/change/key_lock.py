@@ -27,7 +27,7 @@ from etcdpilot.libs.identifiers import as_hex
 from etcdpilot.libs.key_value import KeyValue
 from etcdpilot.model.errors import ClusterFailed, LockLost
 from etcdpilot.model.plans.plans import Refusal
-from etcdpilot.model.state.locks import CONTINUE, STOPPED, Holder, Progress
+from etcdpilot.model.state.locks import CONTINUE, STOPPED, UNCONFIRMED, Holder, Progress
 from etcdpilot.model.state.observation import EtcdObservation
 from etcdpilot.observing.clock import Clock
 from etcdpilot.observing.members.member_status import ask
@@ -68,7 +68,7 @@ class KeyLock(HeldLock):
             key = await self._client.kv.get(KEY, timeout=ANSWER_SECONDS)
         except ClusterFailed as error:
             raise LockLost(
-                "This command could not confirm its lock on the cluster and has stopped. Nothing was changed after that.",
+                UNCONFIRMED,
                 why=error.why or error.what,
                 remedy="Run the same command again when the cluster answers: it continues from the current state.",
             ) from None

@@ -9,7 +9,6 @@ from etcdpilot.model.etcd.comparison import is_quick_to_hash
 from etcdpilot.model.plans.plans import Plan
 from etcdpilot.model.reports.copies import Copies, DataCopy
 from etcdpilot.model.reports.raft_logs import Relation
-from etcdpilot.model.state.membership import MemberState
 from etcdpilot.model.steps.member_steps import AddLearner, PromoteLearner
 from etcdpilot.observing.members.member_status import ask_only
 from etcdpilot.planning.checks.copies import WORKING, AffectedMembers, is_among
@@ -18,12 +17,12 @@ from etcdpilot.workflows.context.cluster_context import ClusterContext
 
 def promoted_by(plan: Plan) -> set[str]:
     """Name the learners that the plan promotes."""
-    return {each.step.member for each in plan.steps if isinstance(each.step, PromoteLearner)}
+    return {step.member for step in plan.steps_of(PromoteLearner)}
 
 
 def added_by(plan: Plan) -> set[str]:
     """Name the learners that the plan adds."""
-    return {each.step.member for each in plan.steps if isinstance(each.step, AddLearner)}
+    return {step.member for step in plan.steps_of(AddLearner)}
 
 
 def may_compare_late(plan: Plan, affected: AffectedMembers) -> bool:
@@ -42,9 +41,7 @@ def promotes_earlier_learner(plan: Plan) -> bool:
 
 async def large_voters(plan: Plan, context: ClusterContext) -> tuple[str, ...]:
     """Name the working voters if their databases are too large for etcd's hash."""
-    working = (
-        name for name in plan.start.voters if plan.start.state_of(name) is MemberState.VOTING
-    )
+    working = (name for name in plan.start.voters if plan.start.is_voting(name))
     statuses = (await ask_only(context.connection, tuple(sorted(working)))).answers
     is_large = not all(map(is_quick_to_hash, statuses.values()))
     return tuple(sorted(statuses)) if is_large and len(statuses) > 1 else ()

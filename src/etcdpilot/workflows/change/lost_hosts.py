@@ -33,7 +33,7 @@ def recorded_lost(context: ClusterContext) -> dict[str, LostHost]:
     """Return the records by the names that their members have now, such as `etcd-0 (old)`."""
     records = {(each.host, each.member): each for each in context.state.read(LOST_HOSTS)}
     by_name = {}
-    for machine in (*context.wanted.members, *context.wanted.former):
+    for machine in context.wanted.machines:
         record = records.get((machine.host, plain_name(machine.name)))
         if record is not None and id_of(machine.name, context) in ("", record.member_id):
             by_name[machine.name] = record
@@ -81,7 +81,7 @@ def assume_lost(context: ClusterContext, declared: Iterable[LostHost]) -> None:
 
 def assume_back(context: ClusterContext, names: Collection[str]) -> None:
     """End the records about the hosts of these members."""
-    machines = (*context.wanted.members, *context.wanted.former)
+    machines = context.wanted.machines
     hosts = {machine.host for machine in machines if machine.name in names}
     records = context.state.read(LOST_HOSTS)
     assume_records(context, tuple(each for each in records if each.host not in hosts))
@@ -104,7 +104,7 @@ def notice_returns(context: ClusterContext, inputs: PlanningInput) -> None:
         return
     back = {name for name, host in inputs.observed.hosts if answers(host)}
     back.update(inputs.observed.etcd.answers)
-    if inputs.observed.membership.quorum.holds:
+    if inputs.has_quorum:
         for name, record in recorded_lost(context).items():
             if name in inputs.entries and as_hex(inputs.entries[name].id) != record.member_id:
                 back.add(name)

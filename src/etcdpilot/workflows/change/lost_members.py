@@ -53,7 +53,7 @@ async def probe_lost_members(context: ClusterContext, lost: Collection[str]) -> 
         shells[member.host] = driver_of(wanted, member.name, context.hosts).run_script
         urls_in_use.update(member.advertise_peer_urls)
     urls_to_probe = {}
-    for member in (*wanted.members, *wanted.former):
+    for member in wanted.machines:
         if member.name in lost and member not in reached:
             urls_to_probe[member.name] = set(member.advertise_peer_urls) - urls_in_use
     return await look_from(shells, urls_to_probe)
@@ -69,7 +69,7 @@ async def reached_members(context: ClusterContext) -> list[MemberSpec]:
             return member
         return None
 
-    members = (*context.wanted.members, *context.wanted.former)
+    members = context.wanted.machines
     return list(filter(None, await asyncio.gather(*map(if_reached, members))))
 
 

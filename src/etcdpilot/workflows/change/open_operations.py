@@ -7,7 +7,7 @@ from collections.abc import Iterator
 from copy import replace
 from typing import TYPE_CHECKING
 
-from etcdpilot.model.state.membership import Membership, MemberState
+from etcdpilot.model.state.membership import Membership
 from etcdpilot.model.state.operations import OpenOperation, OperationKind, ReplacedMember
 from etcdpilot.observing.members.member_status import ask, patience_with
 from etcdpilot.observing.members.signs import membership
@@ -111,10 +111,9 @@ def close_finished_operations(context: LockedContext, command: str, last: Plan) 
     replacement = state.operation(OperationKind.REPLACEMENT)
     if not replacement:
         return
-    membership_after = last.steps[-1].leaves if last.steps else last.start
     waiting = []
     for member in replacement.members:
-        votes = membership_after.state_of(member.name) is MemberState.VOTING
+        votes = last.end.is_voting(member.name)
         is_dropped = context.wanted.has_hosts and member.name not in context.wanted.names
         if not (votes or is_dropped):
             waiting.append(member)

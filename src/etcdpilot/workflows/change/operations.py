@@ -14,7 +14,6 @@ from etcdpilot.model.etcd.v2_api import REMOVED
 from etcdpilot.model.plans.events import Done, PlanBecameStale, Waiting
 from etcdpilot.model.plans.plans import Refusal
 from etcdpilot.model.spec.users import operator_user
-from etcdpilot.model.state.membership import MemberState
 from etcdpilot.model.steps.release_steps import CheckOldRelease, CheckStoredMembership
 from etcdpilot.model.steps.step_facts import Trait, hosts_with_trait
 from etcdpilot.model.steps.steps import SaveSnapshot
@@ -121,7 +120,7 @@ async def with_stored_backups(
             Remedy(advice, again, "For an empty cluster:", Command("apply --empty")),
             "TOOL-004",
         )
-        return replace(first_start, refusals=(*first_start.refusals, refusal))
+        return first_start.with_refusals(refusal)
     warning = "This creates an empty cluster. " + advice
     return replace(first_start, warnings=(warning, *first_start.warnings))
 
@@ -153,13 +152,13 @@ async def check_before_edit(context: ClusterContext, agreed: Plan, before: Clust
         await fetch_previous_programs(agreed, context.wanted, context.hosts)
     if before.version is None or before.version.line >= REMOVED:
         return  # the step says how to set the file back
-    for planned in agreed.steps:
-        if isinstance(planned.step, CheckOldRelease) and agreed.start.quorum.holds:
-            await require_safe_leases(planned.step, context.wanted, context.connection)
-        if not isinstance(planned.step, CheckStoredMembership):
+    for step in agreed.bare_steps:
+        if isinstance(step, CheckOldRelease) and agreed.start.quorum.holds:
+            await require_safe_leases(step, context.wanted, context.connection)
+        if not isinstance(step, CheckStoredMembership):
             continue
-        for name in planned.step.members:
-            if agreed.start.state_of(name) is MemberState.VOTING:
+        for name in step.members:
+            if agreed.start.is_voting(name):
                 await require_no_v2_data(name, context.wanted, context.hosts, context.clock)
 
 
@@ -230,7 +229,7 @@ def load_records(context: LockedContext, agreed: Plan) -> RecordedState:
 
     A plan that only stops members gets only the identity, so that it works with damaged records.
     """
-    traits = [planned.step.traits for planned in agreed.steps]
+    traits = [step.traits for step in agreed.bare_steps]
     only_stops = all(each & STOPPING and Trait.ENDS_CLUSTER not in each for each in traits)
     if only_stops:
         return remember_identity(context.identity)
@@ -318,11 +317,11 @@ def plan_from_inputs(
     full_plan = apply_plan(
         with_trusted_cas(context, inputs), context.waived, ends_watches=ends_watches
     )
-    takes_snapshot = any(isinstance(each.step, SaveSnapshot) for each in full_plan.steps)
+    takes_snapshot = full_plan.has(SaveSnapshot)
     is_new_release = not inputs.recorded.formed or takes_snapshot
     warnings = [str(each) for each in context.warnings if is_new_release or each.path != RELEASE]
     schedule_warnings = (each.warning for each in missing_schedules(context.wanted, context.state))
-    unlisted = unlisted_warnings(inputs, (each.step for each in full_plan.steps))
+    unlisted = unlisted_warnings(inputs, full_plan.bare_steps)
     return replace(
         full_plan,
         refusals=(*full_plan.refusals, *source_refusals(context.wanted, full_plan)),

@@ -63,7 +63,7 @@ async def outdated_identity(context: ClusterContext) -> Outdatedness | None:
 async def require_known_identity(context: ClusterContext) -> None:
     """Raise Outdated if the members have answered with an ID that the state is too old to know."""
     if outdated := await outdated_identity(context):
-        raise Outdated(outdated.what, why=outdated.why, remedy=outdated.remedy) from None
+        raise outdated.error from None
 
 
 @asynccontextmanager

@@ -10,6 +10,7 @@ from copy import replace
 from pathlib import Path
 from typing import TYPE_CHECKING
 
+from etcdpilot.hosts.concurrency import cancel_all
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import Busy, EtcdpilotError, NotInCharge, Outdated
 from etcdpilot.model.knowledge import Absent, Known, Unknown
@@ -225,7 +226,7 @@ async def require_current(
     """Raise Outdated if our state or cluster file is old. Return the hosts' generations."""
     on_hosts = await read_generations(context.wanted, context.hosts)
     if outdated := outdatedness(context, on_hosts, before_edit):
-        raise Outdated(outdated.what, why=outdated.why, remedy=outdated.remedy)
+        raise outdated.error
     return on_hosts
 
 
@@ -258,7 +259,7 @@ async def outdated_first(
         if not isinstance(answer, Known):
             raise
         outdated = answer.value
-        raise Outdated(outdated.what, why=outdated.why, remedy=outdated.remedy) from None
+        raise outdated.error from None
 
 
 async def if_current[Result](
@@ -274,5 +275,4 @@ async def if_current[Result](
         on_hosts = await require_current(context, before_edit)
         return await task, latest(context.state, on_hosts)
     finally:
-        task.cancel()
-        await asyncio.gather(task, return_exceptions=True)
+        await cancel_all(task)

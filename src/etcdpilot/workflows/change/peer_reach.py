@@ -6,7 +6,6 @@ Members of a cluster file get `ProbePeer` instead, which also tries their certif
 
 import asyncio
 from collections.abc import Iterator, Sequence
-from copy import replace
 from enum import Enum
 from typing import NamedTuple
 
@@ -17,7 +16,6 @@ from etcdpilot.model.errors import HostFailed
 from etcdpilot.model.etcd.peer_urls import urls_in
 from etcdpilot.model.plans.plans import Plan, Refusal
 from etcdpilot.model.state.installed import InstalledMember
-from etcdpilot.model.state.membership import MemberState
 from etcdpilot.model.steps.correction_steps import CorrectMembers, EmptyMembers
 from etcdpilot.model.steps.step_facts import DataEffect, affected
 from etcdpilot.observing.members.member_status import ask_only
@@ -63,7 +61,7 @@ async def with_peers_in_reach(plan: Plan, context: ClusterContext, later: Sequen
 
     `later` names the members that a later plan lets rejoin.
     """
-    steps = [each.step for each in plan.steps]
+    steps = plan.bare_steps
     rejoining = set(affected(steps, DataEffect.SETS_ASIDE) & affected(steps, DataEffect.ADMITS))
     rejoining.update(later)
     restarted = restarted_members(steps)
@@ -76,12 +74,12 @@ async def with_peers_in_reach(plan: Plan, context: ClusterContext, later: Sequen
             continue
         others = [peer for peer in peers if peer is not member]
         if refusal := await restart_refusal(member, others):
-            return replace(plan, refusals=(refusal,))
+            return plan.refused(refusal)
     for member in ends:
         if member.name not in rejoining:
             continue
         if refusal := await rejoin_refusal(member, peers, context, is_later=member.name in later):
-            return replace(plan, refusals=(refusal,))
+            return plan.refused(refusal)
     return plan
 
 
@@ -176,7 +174,7 @@ def peer_ends(plan: Plan, context: ClusterContext) -> Iterator[PeerEnd]:
 
     A name that the files of two members have, as after a copy, finds no installation.
     """
-    steps = [each.step for each in plan.steps if isinstance(each.step, EmptyMembers)]
+    steps = plan.steps_of(EmptyMembers)
     targets = {each.name: each.target for step in steps for each in step.corrections}
     for member in context.wanted.members:
         hosts = [each for each in context.installed if each.name == member.name]
@@ -186,7 +184,7 @@ def peer_ends(plan: Plan, context: ClusterContext) -> Iterator[PeerEnd]:
             member.name,
             urls_in(*member.advertise_peer_urls),
             hosts[0] if len(hosts) == 1 else None,
-            plan.start.state_of(member.name) is MemberState.VOTING,
+            plan.start.is_voting(member.name),
         )
 
 

@@ -55,10 +55,10 @@ class Basis:
             first, *others = plan.refusals
             return replace(plan, refusals=(self.with_hint(first), *others))
         if self.inseparable and would_apply_file(plan, change):
-            return replace(plan, refusals=(inseparable_refusal(self.inseparable),))
+            return plan.refused(inseparable_refusal(self.inseparable))
         if context.done:  # the plan of an earlier stage has said it
             return plan
-        return replace(plan, warnings=(*plan.warnings, *self.notes(plan)))
+        return plan.with_warnings(*self.notes(plan))
 
     def notes(self, plan: Plan) -> list[Advice]:
         """Word which edits a plan applies, and which it leaves."""
@@ -199,7 +199,7 @@ def would_apply_file(plan: Plan, change: Change) -> bool:
     """Tell whether a plan gives members or consumers what the cluster file says."""
     if change.command in RESTORES or change.edit is not None or configures(plan):
         return True
-    if any(Trait.PART_OF_RENEWAL in each.step.traits for each in plan.steps):
+    if any(Trait.PART_OF_RENEWAL in step.traits for step in plan.bare_steps):
         return change.command in ("pki renew", "pki rotate-ca")
     return change.goal is Goal.MATCH_FILE and plan.waiting is None and bool(plan.steps)
 

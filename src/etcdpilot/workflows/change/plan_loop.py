@@ -57,8 +57,7 @@ async def follow_plans(
         if first is None:
             first = plan
             await after_agreement(plan)
-        steps = (planned.step for planned in plan.steps)
-        lost_hosts.assume_back(context, hosts_with_trait(steps, Trait.STARTS))
+        lost_hosts.assume_back(context, hosts_with_trait(plan.bare_steps, Trait.STARTS))
         context.state.keep_assumed()
         if not plan.steps:
             break
@@ -116,8 +115,8 @@ def touches_data(plan: Plan, context: ClusterContext) -> bool:
     from etcdpilot.planning.checks.copies import affected_members
 
     effects: set[DataEffect] = set()
-    for planned in plan.steps:
-        effects.update(planned.step.effects)
+    for step in plan.bare_steps:
+        effects.update(step.effects)
     stops = not effects.isdisjoint((DataEffect.STOPS, DataEffect.DISMISSES))
     compares_again = DataEffect.RESTORES in effects  # a restore does so in its own steps
     return affected_members(plan, context.done).is_any or (stops and not compares_again)
@@ -148,7 +147,7 @@ async def checked_plan(
     plan = await change.plan(context)
     context = context.for_plan(plan)
     plan = await change.limit(context, plan)
-    plan = replace(plan, warnings=(*plan.warnings, *cautions))
+    plan = plan.with_warnings(*cautions)
 
     checked = CheckedPlan(plan)
     if is_trial:
@@ -172,8 +171,7 @@ async def with_trial_checked(plan: Plan, context: ClusterContext) -> Plan:
 
     For a member that works, this takes one request. Other stops are judged in the real plan.
     """
-    steps = (planned.step for planned in plan.steps)
-    if not (context.installed and affected(steps, DataEffect.REOPENS)):
+    if not (context.installed and affected(plan.bare_steps, DataEffect.REOPENS)):
         return plan
     from etcdpilot.workflows.change.gate import with_stops_judged
 
@@ -209,10 +207,10 @@ def is_covered(plan: Plan, agreed: Plan, agreement: Agreement) -> bool:
         return set(map(str, plan.warnings)) <= set(map(str, agreed.warnings))
     if agreement is not Agreement.STEPS:
         return True
-    agreed_steps = [without_reason(each.step) for each in agreed.steps]
+    agreed_steps = [without_reason(step) for step in agreed.bare_steps]
     return all(
-        Trait.HARMLESS in each.step.traits or without_reason(each.step) in agreed_steps
-        for each in plan.steps
+        Trait.HARMLESS in step.traits or without_reason(step) in agreed_steps
+        for step in plan.bare_steps
     )
 
 

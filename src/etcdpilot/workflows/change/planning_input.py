@@ -154,7 +154,7 @@ async def with_users_observed(context: ClusterContext, inputs: PlanningInput) ->
         return inputs
     from etcdpilot.observing.members.etcd_users import look_at_users
 
-    if not inputs.observed.membership.quorum.holds:
+    if not inputs.has_quorum:
         return inputs
     users = await look_at_users(
         context.wanted, auth, context.connection, context.state, inputs.recorded.cluster_id

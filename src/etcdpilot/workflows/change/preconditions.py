@@ -24,7 +24,6 @@ from etcdpilot.model.findings import Finding
 from etcdpilot.model.plans.plans import Plan, Refusal
 from etcdpilot.model.reports.finding_groups import folded, merged
 from etcdpilot.model.reports.host_checks import HERE, HostConditions, Link
-from etcdpilot.model.state.membership import MemberState
 from etcdpilot.model.steps.step_facts import DataEffect, Trait, affected, hosts_with_trait
 from etcdpilot.model.steps.steps import Step, WriteFiles
 from etcdpilot.observing import new_hosts
@@ -84,14 +83,14 @@ async def with_preconditions(plan: Plan, context: ClusterContext) -> Plan:
     wanted = context.wanted
     if wanted.abilities.follows_manager:
         return plan
-    steps = [each.step for each in plan.steps]
+    steps = plan.bare_steps
     joining = joining_members(plan, context)
     restored = affected(steps, DataEffect.RESTORES)
     examined = joining | restored | with_new_unit(steps, wanted)
     if not examined:
         return plan
 
-    voting = [x for x in wanted.members if plan.start.state_of(x.name) is MemberState.VOTING]
+    voting = [x for x in wanted.members if plan.start.is_voting(x.name)]
     named = [x for x in wanted.members if x.name in joining | restored or x in voting]
     members = [each for each in wanted.members if each.name in examined]
     conditions = await new_hosts.read_conditions(members, named, context.hosts)
@@ -127,10 +126,10 @@ def without_consequences(refusals: Sequence[Refusal], findings: Sequence[Finding
 
 def joining_members(plan: Plan, context: ClusterContext) -> set[str]:
     """Name the members that start for the first time, or would if no host had been refused."""
-    steps, names = [each.step for each in plan.steps], set(context.wanted.names)
+    steps, names = plan.bare_steps, set(context.wanted.names)
     refused = {name for each in plan.refusals for name in each.members}
     if context.identity.formed:
-        absent = {x for x in names if plan.start.state_of(x) is MemberState.ABSENT}
+        absent = {x for x in names if plan.start.is_absent(x)}
         if not steps and plan.start.states and refused & absent:
             return absent
         return names & affected(steps, DataEffect.ADMITS)

@@ -177,12 +177,10 @@ class OnlyCure:
         if self.edits:
             plan = replace(plan, waiting=plan.waiting or plan)  # the file must not count as applied
             if side_effects.configures(plan):
-                return replace(
-                    plan, refusals=(side_effects.edit_refusal(self.edits, self.by_hand),)
-                )
+                return plan.refused(side_effects.edit_refusal(self.edits, self.by_hand))
         if refusal := side_effects.unfinished_change(plan, self.chosen_from, self.move):
-            return replace(plan, refusals=(refusal,))
-        if not any(side_effects.changes_access(each.step) for each in plan.steps):
+            return plan.refused(refusal)
+        if not any(side_effects.changes_access(step) for step in plan.bare_steps):
             return plan
         inputs = await look_at_whole_cluster(context)
         shorter = side_effects.without_user_changes(plan, inputs, self.by_hand)

@@ -165,7 +165,7 @@ async def with_room_to_restore(plan: Plan, context: ClusterContext, source: Rest
     that a restore which has stopped it can finish.
     """
     fillings: dict[str, Filling] = {}
-    for step in (each.step for each in plan.steps):
+    for step in plan.bare_steps:
         if isinstance(step, PrepareData):
             fillings |= dict.fromkeys(step.members, Filling.UNPACK)
         elif isinstance(step, SwitchToRestoredCluster) and plan.start.quorum.holds:
@@ -189,7 +189,7 @@ async def with_room_to_join(
 
     This covers the members that the plan starts empty, and those that rejoin `later`.
     """
-    steps = [each.step for each in plan.steps]
+    steps = plan.bare_steps
     emptied = affected(steps, DataEffect.SETS_ASIDE, DataEffect.ADMITS)
     names = set(emptied & affected(steps, DataEffect.FILLS))
     for step in steps:

@@ -149,7 +149,7 @@ async def write_agreed(stage: Stage, file: EditedFile, plan: Plan) -> None:
     if file.differs:
         await operations.check_before_edit(context, plan, file.wanted_before)
         await operations.prepare(context, plan)
-    removed = {each.step.member for each in plan.steps if isinstance(each.step, RemoveMember)}
+    removed = {step.member for step in plan.steps_of(RemoveMember)}
     for member in context.wanted.members:  # before the record, from which it would run later
         if retired(member.name) in removed.difference(plan.start.unusable):
             await driver_of(context.wanted, member.name, context.hosts).try_successor()
@@ -159,7 +159,7 @@ async def write_agreed(stage: Stage, file: EditedFile, plan: Plan) -> None:
     abandon_destruction(context, plan)
     # Before the start, so that a member which fails to start is repaired like any other.
     working = plan.start.voters.difference(plan.start.unusable)
-    starting = hosts_with_trait((planned.step for planned in plan.steps), Trait.STARTS)
+    starting = hosts_with_trait(plan.bare_steps, Trait.STARTS)
     forget_stops(context.state, working | starting)
 
 

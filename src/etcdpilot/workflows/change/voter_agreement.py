@@ -19,7 +19,6 @@ from etcdpilot.model.plans.agreement import ComparedVoters, Voters, own_failures
 from etcdpilot.model.plans.plans import Plan, Refusal
 from etcdpilot.model.reports.histories import differences_in
 from etcdpilot.model.sentences import listed
-from etcdpilot.model.state.membership import MemberState
 from etcdpilot.model.steps.member_steps import MoveLeader
 from etcdpilot.observing.members.voter_keys import ask_members
 from etcdpilot.planning.checks.general_checks import preceded_by
@@ -55,7 +54,7 @@ async def with_voters_agreeing(
     outliers = frozenset(name for each in differences for name in each.outliers)
     outvoted = outliers & voters.staying
     if outvoted and not (consent.keeps and outliers.isdisjoint(consent.keeps)):
-        return refused(plan, difference_refusal(differences[0], outvoted, evidence)), None
+        return plan.refused(difference_refusal(differences[0], outvoted, evidence)), None
     voters = replace(voters, leaving=voters.leaving | outvoted)
     if voters.leader in outliers:  # it hands over first
         voters = replace(voters, leader="")
@@ -68,7 +67,7 @@ async def with_voters_agreeing(
         voters = replace(asked.voters, leaving=voters.leaving)
         digests = await asked.digests_without(())
         if difference := voters.difference(digests):
-            return refused(plan, difference_refusal(difference, frozenset(), evidence)), None
+            return plan.refused(difference_refusal(difference, frozenset(), evidence)), None
 
     # 3. Keys that could not be read. A leader that leaves anyway need not be copied.
     unread = voters.unread(digests)
@@ -79,9 +78,9 @@ async def with_voters_agreeing(
     if unread and not (affected.starting and voters.silent & unread.keys()):
         names = listed(tuple(sorted(affected.filled)))
         what = f"{names} cannot join, because the members could not be compared."
-        down = frozenset(name for name in affected.removed if not is_serving(name, plan))
+        down = frozenset(name for name in affected.removed if not plan.start.is_voting(name))
         voters = replace(voters, silent=voters.silent | down)
-        return refused(plan, unread_refusal(what, unread, voters)), None
+        return plan.refused(unread_refusal(what, unread, voters)), None
     return plan, ComparedVoters(digests, outvoted)
 
 
@@ -103,14 +102,14 @@ def with_last_copies_kept(
             why = f"{difference.culprits}; {difference.text}."
             remedy = choosing_a_side(difference, evidence)
             facts = {"topic": Topic.HISTORY.value}
-            return refused(plan, Refusal(what, why, remedy, DIFFERENT_DATA, facts=facts))
+            return plan.refused(Refusal(what, why, remedy, DIFFERENT_DATA, facts=facts))
 
-    staying = {name for name in plan.start.voters - affected.removed if is_serving(name, plan)}
+    staying = {name for name in plan.start.voters - affected.removed if plan.start.is_voting(name)}
     unread = own_failures({x.name: x.hash for x in evidence.members if x.name in staying})
     if staying and unread.keys() == staying and not affected.filled:
         what = f"{listed(tuple(sorted(leaving)))} cannot leave, because the members could not be compared."
         voters = Voters(frozenset(staying | leaving))
-        return refused(plan, unread_refusal(what, unread, voters))
+        return plan.refused(unread_refusal(what, unread, voters))
     return plan
 
 
@@ -118,18 +117,13 @@ def serving_and_set_aside(plan: Plan, affected: AffectedMembers) -> frozenset[st
     """Name the working voters that the plan removes, and whose data it sets aside."""
     renamed = set(map(plain_name, affected.set_aside))
     leaving = (name for name in affected.removed if plain_name(name) in renamed)
-    return frozenset(name for name in leaving if is_serving(name, plan))
-
-
-def is_serving(name: str, plan: Plan) -> bool:
-    """Tell whether this member is a voter that answers when the plan begins."""
-    return plan.start.state_of(name) is MemberState.VOTING
+    return frozenset(name for name in leaving if plan.start.is_voting(name))
 
 
 def voters_in(plan: Plan, affected: AffectedMembers, evidence: ClusterEvidence) -> Voters:
     """Describe the voters that are left when the first new member joins."""
     voters = plan.start.voters - affected.removed_first
-    answering = frozenset(name for name in voters if is_serving(name, plan))
+    answering = frozenset(name for name in voters if plan.start.is_voting(name))
     followed = {
         member.status.value.leader
         for member in evidence.members
@@ -159,8 +153,3 @@ def difference_refusal(
         DIFFERENT_DATA,
         facts={"topic": Topic.HISTORY.value},
     )
-
-
-def refused(plan: Plan, refusal: Refusal) -> Plan:
-    """Return the plan with this refusal."""
-    return replace(plan, refusals=(refusal,))

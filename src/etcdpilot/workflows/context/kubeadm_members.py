@@ -27,7 +27,7 @@ from etcdpilot.observing.recorded_state import former_ids, open_connection
 from etcdpilot.state.directory import LockedState, StateFolder
 from etcdpilot.state.records import IDENTITY, LAST_RUNS, LEFT, MACHINES, Identity
 from etcdpilot.state.restores import begun, unfinished
-from etcdpilot.workflows.context.machines import document_of, machines_in
+from etcdpilot.workflows.context.machines import document_of, left_by_host, machines_in
 
 
 class KnownPeers(Struct, frozen=True):
@@ -55,7 +55,7 @@ async def as_it_is_now(wanted: ClusterSpec, state: StateFolder, hosts: ClusterHo
     known = hosts.wanted = replace(wanted, members=(*wanted.members, *joined))
     views = await views_of(known, identity, state, hosts)
     entries = [] if begun(state) else listed_by(views)
-    left = {str(each["host"]): each for each in state.read(LEFT)}
+    left = left_by_host(state)
     members = [described(each, known) for each in entries]
     if not entries or unfinished(state):  # a restore continues with the names of its lost members
         names = {each.name for each in members}
@@ -153,7 +153,7 @@ async def answers_of(
 
 async def view_of(name: str, cluster_id: str, connection: ClusterConnection) -> KnownPeers | None:
     """None unless it answers as a member of this cluster."""
-    member = connection.client().at(connection.endpoints[name])
+    member = connection.client_of(name)
     within = time_to_answer(connection, 3 * ANSWER_SECONDS)
     try:
         status = await own_status(member, within)
@@ -210,7 +210,7 @@ def record(
     """For a time when no member answers."""
     identity = state.identity()
     assert identity is not None and now.version is not None
-    left = {str(each["host"]): each for each in state.read(LEFT)}
+    left = left_by_host(state)
     left |= {each.host: document_of(each) for each in known.members}
     for member in now.members:
         left.pop(member.host, None)

@@ -36,6 +36,11 @@ def machines_in(record: Stored[MachineDocuments], state: StateFolder) -> Machine
         ) from None
 
 
+def left_by_host(state: StateFolder) -> dict[str, dict[str, Any]]:
+    """Return the recorded machines that were out of reach when their members left."""
+    return {str(document["host"]): document for document in state.read(LEFT)}
+
+
 def former_machines(wanted: ClusterSpec, state: StateFolder) -> tuple[Machines, Machines]:
     """Machines of members that an earlier cluster file named, and that this one removes or
     replaces; and those of members that still use other ports or addresses."""
@@ -138,7 +143,7 @@ def note_left_machines(
     wanted: ClusterSpec, state: LockedState, not_reached: Container[str]
 ) -> None:
     """Remember machines that were out of reach when their members left, for `destroy`."""
-    left = {str(document["host"]): document for document in state.read(LEFT)}
+    left = left_by_host(state)
     for member in wanted.former:
         if member.name in not_reached:
             name = plain_name(member.name)
@@ -173,7 +178,7 @@ def note_second_replacement(
 
 def left_machines(wanted: ClusterSpec, state: StateFolder) -> Machines:
     """Those that were out of reach when their members left."""
-    hosts = {each.host for each in (*wanted.members, *wanted.former)}
+    hosts = {each.host for each in wanted.machines}
     return tuple(
         replace(each, name=MemberRef(each.name, MemberRole.LEFT, each.host))
         for each in machines_in(LEFT, state)
@@ -202,7 +207,7 @@ def note_newcomers(wanted: ClusterSpec, state: LockedState) -> None:
         if not each.retire and retired(each.name) in wanted.former_names
     ]
     if replacing or missed:
-        left = {str(document["host"]): document for document in state.read(LEFT)}
+        left = left_by_host(state)
         left |= {each.host: document_of(each) for each in (*replacing, *missed)}
         state.write(LEFT, tuple(left.values()))
 

@@ -16,6 +16,7 @@ from etcdpilot.etcd.endpoints import Endpoint
 from etcdpilot.etcd.transport.dialer import by_way_of
 from etcdpilot.etcd.transport.probe_deadlines import IF_SLOW, scaled
 from etcdpilot.files.user_files import clean_pem
+from etcdpilot.hosts.concurrency import cancel_all
 from etcdpilot.hosts.connection.ssh_login import SSH_PORT, SshLogin, has_answered
 from etcdpilot.hosts.foreign.remote_machine import RemoteMachine, SshThread
 from etcdpilot.hosts.setup.measurements import OWN_ADDRESSES
@@ -142,10 +143,7 @@ def machines_of(logins: Sequence[SshLogin], thread: SshThread) -> list[RemoteMac
 def close(machines: Sequence[RemoteMachine], thread: SshThread) -> None:
     async def close_all() -> None:
         await asyncio.gather(*(each.close() for each in machines), return_exceptions=True)
-        others = asyncio.all_tasks() - {asyncio.current_task()}
-        for task in others:
-            task.cancel()
-        await asyncio.gather(*others, return_exceptions=True)
+        await cancel_all(*asyncio.all_tasks() - {asyncio.current_task()})
 
     with suppress(TimeoutError):
         thread.begin(close_all()).result(CLOSING_SECONDS)

@@ -22,7 +22,7 @@ from etcdpilot.model.plans.plans import Plan, PlanningInput
 from etcdpilot.model.sentences import clean
 from etcdpilot.model.state.installed import InstalledMember
 from etcdpilot.model.state.member_state import Standing
-from etcdpilot.model.state.membership import MemberState, Quorum
+from etcdpilot.model.state.membership import Quorum
 from etcdpilot.model.steps.correction_steps import CorrectMembers, RecordCorrections, RenewInPlace
 from etcdpilot.observing.installed.edited_members import after_edits
 from etcdpilot.observing.installed.routes import distinct_url
@@ -90,7 +90,7 @@ async def describe(
     place = locate_member(edited)
     name = listed_name(member, edited, inputs, context, begun.peer_urls if begun else ())
     entry = inputs.entries.get(name)
-    is_working = inputs.observed.membership.state_of(name) is MemberState.VOTING
+    is_working = inputs.observed.membership.is_voting(name)
     correction = MemberCorrection(
         target_of(member),
         own_edits,

@@ -136,14 +136,14 @@ def with_comparison(plan: Plan, manager: Manager, name: str) -> Plan:
     choice = (
         "Continue only if you want to keep the history of the other members. Keep the old data."
     )
-    return replace(plan, warnings=(*plan.warnings, Remedy(manager.replacement(name), choice)))
+    return plan.with_warnings(Remedy(manager.replacement(name), choice))
 
 
 async def joinable(plan: Plan, context: ClusterContext) -> Plan:
     """Refused if the member list has an outdated peer URL: the new member would look there."""
     from etcdpilot.observing.members.member_evidence import look_at_members
 
-    if plan.refusals or not any(isinstance(each.step, AddLearner) for each in plan.steps):
+    if plan.refusals or not plan.has(AddLearner):
         return plan
     evidence = await look_at_members(context.connection, effort=Effort.NONE)
     refusals = (
@@ -178,7 +178,7 @@ def replaced(context: ClusterContext) -> tuple[ReplacedMember, ...]:
 async def leave(context: ClusterContext, name: str) -> Plan:
     inputs, name = await look(context), require(context, name).name
     plan = external_member_plans.leave_plan(inputs, name)
-    plan = replace(plan, warnings=(*plan.warnings, *last_endpoint_warnings(name, inputs)))
+    plan = plan.with_warnings(*last_endpoint_warnings(name, inputs))
     return await with_restart_check(plan, name, inputs, context.installed)
 
 
@@ -300,7 +300,7 @@ async def with_restart_check(
             Act.STOP,
             on=[name],
         )
-        return with_safe_advice(replace(plan, warnings=(*plan.warnings, warning)), inputs)
+        return with_safe_advice(plan.with_warnings(warning), inputs)
     else:
         what = f"{name} cannot be removed yet: it may run, and {restarts.why}."
         remedy = Remedy(
@@ -313,7 +313,7 @@ async def with_restart_check(
             ),
         )
     refusal = Refusal(what, DANGER, remedy, "REF-009")
-    return with_safe_advice(replace(plan, refusals=(refusal,)), inputs)
+    return with_safe_advice(plan.refused(refusal), inputs)
 
 
 def is_server(name: str, inputs: PlanningInput, installed: Sequence[InstalledMember]) -> bool:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from copy import replace
 
-from etcdpilot.applying.space import explain_size, fuller_than, with_quotas
+from etcdpilot.applying.space import explain_fullest, with_quotas
 from etcdpilot.model.errors import LeftUnhealthy
 from etcdpilot.model.etcd.space import NEARLY_FULL, Compaction
 from etcdpilot.model.plans.plans import Plan, PlanningInput
@@ -54,11 +54,10 @@ async def make_room(
 
 
 async def still_nearly_full(context: ClusterContext) -> LeftUnhealthy | None:
-    observed = await with_quotas(await ask(context.connection), context.wanted, context.connection)
-    fullest = fuller_than(NEARLY_FULL, observed)
+    observed = await ask(context.connection)
+    fullest = await explain_fullest(NEARLY_FULL, observed, context.connection, context.wanted)
     if fullest is None:
         return None
-    name, status = fullest
-    why, remedy = await explain_size(status, context.connection, context.wanted)
+    name, why, remedy = fullest
     what = f"Writes work, but the database of {name} is still nearly full."
     return LeftUnhealthy(what, why=why, remedy=remedy)

@@ -17,7 +17,7 @@ from etcdpilot.drivers.registry import driver_of
 from etcdpilot.etcd.errors import Denied
 from etcdpilot.hosts.cluster_hosts import hosts_of
 from etcdpilot.model.advice import Advice, Command, Remedy
-from etcdpilot.model.errors import ClusterFailed, HostFailed, Outdated, Refused, SpecError
+from etcdpilot.model.errors import ClusterFailed, HostFailed, Refused, SpecError
 from etcdpilot.model.knowledge import Known
 from etcdpilot.model.sentences import listed, quoted
 from etcdpilot.model.spec.cluster import ClusterSpec, MemberSpec
@@ -250,7 +250,7 @@ async def catch_up(
     file, applied = wanted.file, newest.file if newest else None
     if file and applied and (edits := needed_edits(context, file, applied)):
         found = outdated_file(file.name, applied, edits, can_revert=False)
-        raise Outdated(found.what, why=found.why, remedy=found.remedy)
+        raise found.error
     state.keep_assumed()
     parts = digests_of_parts(state)
     is_current = newest is not None and (newest == own or newest.parts == parts)
