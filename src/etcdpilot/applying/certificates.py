@@ -15,7 +15,6 @@ from typing import TYPE_CHECKING, assert_never
 from etcdpilot.applying import ca_signer
 from etcdpilot.applying.client_files import follow_trust
 from etcdpilot.applying.own_certificate import replace_operator
-from etcdpilot.applying.serials import record_issued
 from etcdpilot.files.user_files import UnreadableFile, clean_pem, read_bytes
 from etcdpilot.model.errors import SpecError, StalePlanError
 from etcdpilot.model.inputs import PEM_FILE
@@ -36,15 +35,17 @@ from etcdpilot.model.spec.files import (
 from etcdpilot.model.spec.issuers import KEY_IS_OUTSIDE, GivenFiles
 from etcdpilot.model.spec.revocations import RevocationList
 from etcdpilot.model.spec.users import ROOT
-from etcdpilot.model.state.serials import OPERATOR_OWNER, KeyOwner
+from etcdpilot.model.state.serials import OPERATOR_OWNER, KeyOwner, OwnedCertificate
 from etcdpilot.model.steps.certificate_steps import CreateAuthorities
 from etcdpilot.model.steps.steps import WriteFiles
+from etcdpilot.observing.certificates.issued_client_files import unrecorded_certificates
 from etcdpilot.observing.recorded_state import authority as kept_authority
 from etcdpilot.observing.recorded_state import trusted
 from etcdpilot.rendering.certificate_files import client_authority
 from etcdpilot.state.directory import KeptPair, LockedState, StateFolder
+from etcdpilot.state.issued_certificates import note_serials
 from etcdpilot.state.record_types import file_record
-from etcdpilot.state.records import AUTHORITIES, ISSUED, damaged
+from etcdpilot.state.records import AUTHORITIES, ISSUED, REVOKED, damaged
 
 if TYPE_CHECKING:
     from etcdpilot.applying.context import StepContext
@@ -275,3 +276,27 @@ def read(path: Path) -> bytes:
             why=error.why,
             remedy="Run the same command again. It checks the new files.",
         ) from None
+
+
+def record_issued(
+    owner: KeyOwner, certificates: Iterable[bytes], state: LockedState, now: datetime
+) -> None:
+    """Record these certificates, given as PEM. Raise SpecError if the members would refuse one."""
+    from etcdpilot.pki.certificate_parser import read_certificate
+
+    issued = [OwnedCertificate.of(owner, read_certificate(each)) for each in certificates]
+    revoked = state.read(REVOKED)
+    for each in issued:
+        if revoked and each.serial in revoked.serials:
+            raise SpecError(
+                f"The new certificate of {owner.name} has the serial number of a revoked one: {each.serial}.",
+                why="etcd would refuse it, whichever CA has signed it. It was not installed.",
+                remedy="Let the signer use other serial numbers, best random ones. Then run the same command again.",
+            )
+    note_serials(state, issued, now)
+
+
+def keep_client_serials(state: LockedState, now: datetime) -> None:
+    """Record the clients of an earlier release, before their files or records are replaced."""
+    if unrecorded := unrecorded_certificates(state):
+        note_serials(state, unrecorded, now)

@@ -10,7 +10,7 @@ from datetime import datetime
 from pathlib import Path
 from typing import TYPE_CHECKING
 
-from etcdpilot.applying.certificates import issuer_of
+from etcdpilot.applying.certificates import issuer_of, keep_client_serials, record_issued
 from etcdpilot.applying.client_files import (
     NewFile,
     has_links,
@@ -21,7 +21,6 @@ from etcdpilot.applying.client_files import (
     require_same_readers,
     write_files,
 )
-from etcdpilot.applying.serials import keep_client_serials, record_issued
 from etcdpilot.files.atomic_writes import NO_ROOM
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import Refused, SpecError

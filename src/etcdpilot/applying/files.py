@@ -7,12 +7,13 @@ from copy import replace
 from etcdpilot.applying.certificate_reload import replace_and_prove, served_files, working_ports
 from etcdpilot.applying.certificates import materialise
 from etcdpilot.applying.context import StepContext
-from etcdpilot.applying.first_files import before_new_unit
 from etcdpilot.applying.last_runs import last_run
 from etcdpilot.applying.rollback import keep_files
 from etcdpilot.hosts.concurrency import gather_all
+from etcdpilot.hosts.scripts.write_files import KEEP_ORIGINALS
 from etcdpilot.model.spec.files import FileToWrite
 from etcdpilot.model.steps.steps import WriteFiles
+from etcdpilot.platforms.registry import platform_of
 from etcdpilot.rendering.marker import with_last_run
 from etcdpilot.state.records import ISSUED
 
@@ -45,3 +46,14 @@ async def with_record(name: str, marker: FileToWrite, context: StepContext) -> F
     made."""
     text = with_last_run(marker.data.decode(), await last_run(name, context))
     return replace(marker, data=text.encode())
+
+
+async def before_new_unit(name: str, files: list[FileToWrite], context: StepContext) -> None:
+    """Do nothing unless the member's unit is among the files."""
+    member = context.wanted.machine(name)
+    unit = platform_of(context.wanted).unit_file(member)
+    paths = [file.path for file in files]
+    if unit in paths and context.wanted.adopted is not None:
+        others = (path for path in paths if path not in (unit, member.paths.marker))
+        shell = (await context.hosts.ssh(name)).shell
+        await shell.run("keeping the files that are replaced", KEEP_ORIGINALS, unit, *others)

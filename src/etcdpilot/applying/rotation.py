@@ -12,11 +12,15 @@ from datetime import datetime
 from typing import assert_never
 
 from etcdpilot.applying.ca_signer import SignerChanged
-from etcdpilot.applying.certificates import new_authority, new_operator, write_operator
+from etcdpilot.applying.certificates import (
+    new_authority,
+    new_operator,
+    record_issued,
+    write_operator,
+)
 from etcdpilot.applying.client_files import follow_trust
 from etcdpilot.applying.context import StepContext
 from etcdpilot.applying.own_certificate import replace_operator, require_no_lockout
-from etcdpilot.applying.serials import record_issued
 from etcdpilot.applying.trust import all_accept, all_refuse, all_show
 from etcdpilot.model.spec.cluster import ClusterSpec
 from etcdpilot.model.state.rotation import Rotation, RotationPhase

@@ -224,7 +224,7 @@ async def record_restored_logins(context: StepContext, *, are_as_in_file: bool) 
     wanted, state = context.wanted, context.state
     if wanted.auth is None:
         return
-    for user in (operator_user(wanted.encrypted), *wanted.auth.users):
+    for user in wanted.users:
         password = usable_password(state, user)
         if password is None:
             continue
@@ -332,16 +332,13 @@ async def replace_passwords(context: StepContext) -> None:
 
 
 def users_with_certificates(context: StepContext) -> list[UserSpec]:
-    others = context.wanted.auth.users if context.wanted.auth else ()
-    users = (operator_user(context.wanted.encrypted), *others)
-    return [user for user in users if user.login is Login.CERTIFICATE]
+    return [user for user in context.wanted.users if user.login is Login.CERTIFICATE]
 
 
 async def require_listed_administrators(context: StepContext) -> None:
     """Until authentication was enabled, every client could get the role root, also after the plan
     was made. ClusterFailed if somebody keeps getting it."""
-    others = context.wanted.auth.users if context.wanted.auth else ()
-    listed_ones = {ROOT, *(user.name for user in others if ROOT in user.roles)}
+    listed_ones = {ROOT, *(user.name for user in context.wanted.users if ROOT in user.roles)}
     for _ in range(TIMES):
         found = [name for name in await administrators(context) if name not in listed_ones]
         if not found:

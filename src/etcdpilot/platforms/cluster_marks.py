@@ -1,11 +1,10 @@
 """Tells by a marker or by data whether something belongs to this cluster."""
 
-import hashlib
-
 from etcdpilot.model.knowledge import Known
 from etcdpilot.model.spec.cluster import ClusterSpec
 from etcdpilot.model.state.observation import HostObservation, InstalledEtcd, Marker
 from etcdpilot.model.state.recorded_state import RecordedState
+from etcdpilot.model.state.restore_record import token_hash
 
 
 def is_a_strangers(marker: Marker, recorded: RecordedState) -> bool:
@@ -13,7 +12,7 @@ def is_a_strangers(marker: Marker, recorded: RecordedState) -> bool:
         return False
     if any(each.token_hash == marker.token_hash for each in recorded.former):
         return False  # this cluster's own, from before it was restored
-    return marker.token_hash != hashlib.sha256(recorded.token.encode()).hexdigest()
+    return marker.token_hash != token_hash(recorded.token)
 
 
 def belongs_to(wanted: ClusterSpec, etcd: InstalledEtcd, recorded: RecordedState) -> bool:

@@ -1,6 +1,5 @@
 """All files of each member."""
 
-import hashlib
 from contextlib import suppress
 from copy import replace
 
@@ -9,6 +8,7 @@ from etcdpilot.model.spec.cluster import ClusterSpec, MemberSpec
 from etcdpilot.model.spec.files import Files, FileSpec, ProvidedFile, Text
 from etcdpilot.model.state.observation import Marker, Observation
 from etcdpilot.model.state.recorded_state import RecordedState
+from etcdpilot.model.state.restore_record import token_hash
 from etcdpilot.platforms.registry import platform_of
 from etcdpilot.rendering.certificate_files import (
     certificate_files,
@@ -64,7 +64,7 @@ def wanted_files(
         member=member.name,
         cluster_id=recorded.cluster_id if formed else "",
         member_ids=ids_on(member.name, dict(recorded.member_ids)),
-        token_hash=hashlib.sha256(recorded.token.encode()).hexdigest(),
+        token_hash=token_hash(recorded.token),
         last_index=0,
         peer_endpoints=peer_endpoints(wanted, member, recorded),
     )

@@ -42,7 +42,7 @@ from etcdpilot.state.records import (
     Identity,
     damaged,
 )
-from etcdpilot.state.store import RecordStore, store_at
+from etcdpilot.state.store import RecordStore, names_in, store_at
 
 
 class KeptPair(Struct, frozen=True):
@@ -91,9 +91,8 @@ class StateFolder:
         return record.value_of(present_content(record, self.store.read, self.places), self.places)
 
     def names(self, family: Family) -> list[str]:
-        assumed = (name.rpartition("/") for name in self._assumed)
-        more = (name for folder, _, name in assumed if folder == family.folder)
-        return sorted(filter(family.has, {*self.store.names(family.folder), *more}))
+        assumed = names_in(family.folder, self._assumed)
+        return sorted(filter(family.has, {*self.store.names(family.folder), *assumed}))
 
     def records_of(self, declared: Record[Any] | Family) -> list[Record[Any]]:
         """Return the present members of a family, or the one record."""

@@ -20,6 +20,7 @@ from etcdpilot.libs.archives.formats import is_age
 from etcdpilot.model.advice import mention
 from etcdpilot.model.errors import Refused, SpecError
 from etcdpilot.model.state.operations import OpenOperation, OperationKind
+from etcdpilot.model.state.restore_record import token_hash
 from etcdpilot.state.consumer_records import note_paused, paused_programs
 from etcdpilot.state.directory import LockedState, StateFolder
 from etcdpilot.state.format_versions import OLD_RECORDS, decrypt_old_export, is_old_export, migrate
@@ -39,7 +40,7 @@ from etcdpilot.state.records import (
     REVOKED,
     SERIALS,
 )
-from etcdpilot.state.restores import token_hash, unfinished
+from etcdpilot.state.restores import unfinished
 from etcdpilot.state.store import RecordPlaces, unused_folder
 
 ROUNDS, BLOCKS = 1 << 17, 8  # of scrypt

@@ -48,7 +48,7 @@ FORMAT = 2
 
 # Format 1 may have unfinished work in these, and also in `RESTORE` and `ROTATION`.
 BEING_DESTROYED = file_record("being-destroyed")
-PAUSED = Record[tuple[str, ...]]("paused.json", tuple[str, ...], (), if_damaged=None)
+PAUSED = Record("paused.json", tuple[str, ...], (), if_damaged=None)
 REPLACED = Record[Mapping[str, str]]("replaced-members.json", dict[str, str], {}, if_damaged=None)
 OLD_RECORDS = (BEING_DESTROYED, PAUSED, REPLACED)
 UPKEEP = "upkeep.json"

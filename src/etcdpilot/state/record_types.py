@@ -3,11 +3,14 @@
 import json
 import re
 from collections.abc import Callable
-from typing import Any, NamedTuple, cast
+from typing import TYPE_CHECKING, Any, NamedTuple, cast
 
 from etcdpilot.model.errors import SpecError
 from etcdpilot.model.json_values import from_json, to_json
 from etcdpilot.state.store import RecordPlaces
+
+if TYPE_CHECKING:
+    from typing import TypeForm
 
 # Makes the error for a damaged record, from its name and the cause. None: it counts as missing.
 IfDamaged = Callable[[RecordPlaces, str, str], SpecError] | None
@@ -20,12 +23,13 @@ class Stored[Value_co]:
     def __init__(
         self,
         name: str,
-        kind: Any,
+        kind: TypeForm[Value_co],
         missing: Value_co,
         *,
         if_damaged: IfDamaged,
     ) -> None:
-        self.name, self.kind, self.missing = name, kind, missing
+        self.name, self.missing = name, missing
+        self.kind: Any = kind
         self.if_damaged = if_damaged
 
     def value_of(self, content: bytes | None, places: RecordPlaces) -> Value_co:

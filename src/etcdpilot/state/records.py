@@ -147,30 +147,28 @@ def damaged_operation(places: RecordPlaces, name: str, why: str) -> SpecError:
 
 MachineDocuments = tuple[dict[str, Any], ...]  # members of a cluster file
 
-FORMAT_NUMBER = Record[StateFormat | None]("format.json", StateFormat, None, if_damaged=None)
+FORMAT_NUMBER = Record("format.json", StateFormat, None, if_damaged=None)
 
 # ---- the cluster ----
 
-IDENTITY = Record[Identity | None]("identity.json", Identity, None, if_damaged=damaged_record)
+IDENTITY = Record("identity.json", Identity, None, if_damaged=damaged_record)
 # Its identities before restores, the oldest first.
-FORMER = Record[tuple[Former, ...]]("former.json", tuple[Former, ...], (), if_damaged=None)
-REVISION = Record[HighestRevision | None]("revision.json", HighestRevision, None, if_damaged=None)
+FORMER = Record("former.json", tuple[Former, ...], (), if_damaged=None)
+REVISION = Record("revision.json", HighestRevision, None, if_damaged=None)
 # Which machine manages it. Generation 0 until another one has taken over.
 CONTROLLER = Record("controller.json", Controller, Controller(), if_damaged=None)
 # Of the last change that this state knows.
-GENERATION = Record[Generation | None]("generation.json", Generation, None, if_damaged=None)
+GENERATION = Record("generation.json", Generation, None, if_damaged=None)
 # The result of discovery or DNS for the first start.
-BOOTSTRAP = Record[ResolvedBootstrap | None](
-    "bootstrap.json", ResolvedBootstrap, None, if_damaged=None
-)
+BOOTSTRAP = Record("bootstrap.json", ResolvedBootstrap, None, if_damaged=None)
 JOURNAL = file_record("journal.jsonl")
 
 # ---- its members ----
 
 # Those of the cluster file that was applied last.
-MACHINES = Record[MachineDocuments]("machines.json", MachineDocuments, (), if_damaged=None)
+MACHINES = Record("machines.json", MachineDocuments, (), if_damaged=None)
 # Those that were removed while their hosts could not be reached, so that etcd is still there.
-LEFT = Record[MachineDocuments]("left-machines.json", MachineDocuments, (), if_damaged=None)
+LEFT = Record("left-machines.json", MachineDocuments, (), if_damaged=None)
 LAST_RUNS = Record[Mapping[str, LastRun]]("last-runs.json", dict[str, LastRun], {}, if_damaged=None)
 # For members with an `interface:`: the interface and its address, as read on the host.
 ADDRESSES = Record[Mapping[str, tuple[str, str]]](
@@ -179,20 +177,12 @@ ADDRESSES = Record[Mapping[str, tuple[str, str]]](
 # When `member stop` has stopped them. By ID, so that a replacement or a restore ends that.
 STOPPED = Record[Mapping[str, datetime]]("stopped.json", dict[str, AwareTime], {}, if_damaged=None)
 # Of which a person has said that they are gone for good: see `workflows/change/lost_hosts.py`.
-LOST_HOSTS = Record[tuple[LostHost, ...]](
-    "lost-hosts.json", tuple[LostHost, ...], (), if_damaged=None
-)
-KEPT_DATA = Record[tuple[KeptData, ...]](
-    "kept-data.json", tuple[KeptData, ...], (), if_damaged=None
-)
+LOST_HOSTS = Record("lost-hosts.json", tuple[LostHost, ...], (), if_damaged=None)
+KEPT_DATA = Record("kept-data.json", tuple[KeptData, ...], (), if_damaged=None)
 # Until a change that succeeds has shown the way back to them.
-GIVEN_UP = Record[tuple[GivenUpCopy, ...]](
-    "given-up.json", tuple[GivenUpCopy, ...], (), if_damaged=None
-)
+GIVEN_UP = Record("given-up.json", tuple[GivenUpCopy, ...], (), if_damaged=None)
 # From then on, for `undo`. Without it, `undo` knows only what the kept copies show by themselves.
-REPLACED_DATA = Record[tuple[GivenUpCopy, ...]](
-    "replaced-data.json", tuple[GivenUpCopy, ...], (), if_damaged=None
-)
+REPLACED_DATA = Record("replaced-data.json", tuple[GivenUpCopy, ...], (), if_damaged=None)
 
 # ---- certificates and passwords ----
 
@@ -203,54 +193,40 @@ CLIENT_CA = file_record("ca.crt")  # the CAs that clients must trust
 OPERATOR_CERTIFICATE, OPERATOR_KEY = file_record("client.crt"), file_record("client.key")
 OPERATOR = PairRecords(OPERATOR_CERTIFICATE, OPERATOR_KEY)
 # Both in one record, while they are replaced.
-NEW_OPERATOR = Record[tuple[str, str] | None](
-    "client.new.json", tuple[str, str], None, if_damaged=None
-)
+NEW_OPERATOR = Record("client.new.json", tuple[str, str], None, if_damaged=None)
 # Fingerprints of issued leaves and the SHA-256 of their key files. The keys are not kept.
-ISSUED = Record[tuple[tuple[str, str], ...]](
-    "issued.json", tuple[tuple[str, str], ...], (), if_damaged=None
-)
-CLIENTS = Record[tuple[IssuedClient, ...]](
-    "clients.json", tuple[IssuedClient, ...], (), if_damaged=None
-)
+ISSUED = Record("issued.json", tuple[tuple[str, str], ...], (), if_damaged=None)
+CLIENTS = Record("clients.json", tuple[IssuedClient, ...], (), if_damaged=None)
 # Without it, the certificates that are in use are read again, and older ones count as unknown.
-SERIALS = Record[Serials | None]("serials.json", Serials, None, if_damaged=None)
+SERIALS = Record("serials.json", Serials, None, if_damaged=None)
 # None until the members get revocation lists. Without it, theirs are read again.
-REVOKED = Record[RevocationList | None]("revoked.json", RevocationList, None, if_damaged=None)
+REVOKED = Record("revoked.json", RevocationList, None, if_damaged=None)
 REQUESTS = Family("requests", r"[\w.-]+\.(crt|csr|key)")  # wait for a signature
 IMPORTED = Family("imported", r"[\w.-]+\.(crt|csr|key)")  # signed, and in use
 PASSWORDS = Family("passwords", r"[^/]+")
 # Those that root has had, the last one that worked first. No file of a user has a dot in its name.
-ROOT_PASSWORDS = Record[tuple[str, ...]](
-    "passwords/root.json", tuple[str, ...], (), if_damaged=None
-)
+ROOT_PASSWORDS = Record("passwords/root.json", tuple[str, ...], (), if_damaged=None)
 LOGINS = Record("logins.json", KnownLogins, KnownLogins(), if_damaged=None)
 # The members that have not started since access was taken away.
-OPEN_WATCHES = Record[OpenWatches | None]("open-watches.json", OpenWatches, None, if_damaged=None)
+OPEN_WATCHES = Record("open-watches.json", OpenWatches, None, if_damaged=None)
 
 # ---- backups ----
 
-BACKUP_SIGNING = Record[SigningKey | None](
-    "backup-signing.json", SigningKey, None, if_damaged=damaged_record
-)
+BACKUP_SIGNING = Record("backup-signing.json", SigningKey, None, if_damaged=damaged_record)
 # Tells clusters with an equal ID apart: see `backups/lineage.py`.
 LINEAGE_SUFFIX = Record("lineage.json", str, "", if_damaged=None)
 BACKUP_KEY = file_record("backup-key.txt")  # decrypts them; in the format of `age-keygen`
 # The URLs of the stores from which `restore --rehearse` has built this cluster. It only reads them.
-REHEARSAL = Record[tuple[str, ...]](
-    "rehearsal.json", tuple[str, ...], (), if_damaged=damaged_record
-)
+REHEARSAL = Record("rehearsal.json", tuple[str, ...], (), if_damaged=damaged_record)
 
 # ---- operations ----
 
-OPERATIONS = Record[tuple[OpenOperation, ...]](
-    "operations.json", tuple[OpenOperation, ...], (), if_damaged=damaged_operation
-)
+OPERATIONS = Record("operations.json", tuple[OpenOperation, ...], (), if_damaged=damaged_operation)
 # A rolling change that is unfinished, or has failed.
-ROLLOUT = Record[Rollout | None]("rollout.json", Rollout, None, if_damaged=None)
+ROLLOUT = Record("rollout.json", Rollout, None, if_damaged=None)
 # The last ones that were finished.
-RESTORE = Record[Restore | None]("restore.json", Restore, None, if_damaged=damaged_operation)
-ROTATION = Record[Rotation | None]("rotation.json", Rotation, None, if_damaged=damaged_operation)
+RESTORE = Record("restore.json", Restore, None, if_damaged=damaged_operation)
+ROTATION = Record("rotation.json", Rotation, None, if_damaged=damaged_operation)
 # The consumers that a restore has stopped, or could not restart.
 CONSUMER_RESTARTS = Record(
     "consumer-restarts.json", ConsumerRestarts, ConsumerRestarts(), if_damaged=None
@@ -259,25 +235,21 @@ CONSUMER_RESTARTS = Record(
 # ---- notes ----
 
 # The newest verified backup, so that `status` does not need to ask the store.
-LAST_BACKUP = Note[LastBackup | None]("last-backup.json", LastBackup, None, if_damaged=None)
+LAST_BACKUP = Note("last-backup.json", LastBackup, None, if_damaged=None)
 # The backups with which the cluster is compared, and those whose writes it was seen to lack.
-BACKUP_MARKS = Note[tuple[BackupMark, ...]](
-    "backup-marks.json", tuple[BackupMark, ...], (), if_damaged=None
-)
+BACKUP_MARKS = Note("backup-marks.json", tuple[BackupMark, ...], (), if_damaged=None)
 # Retention spares each until a person restores its keys, or accepts their deletion.
-FULLER_BACKUPS = Note[tuple[FullerBackup, ...]](
-    "fuller-backups.json", tuple[FullerBackup, ...], (), if_damaged=None
-)
+FULLER_BACKUPS = Note("fuller-backups.json", tuple[FullerBackup, ...], (), if_damaged=None)
 # The applied retention, where no applied file is recorded: see `applied_retention.py`.
-RETENTION = Note[dict[str, str] | None]("retention.json", dict[str, str], None, if_damaged=None)
+RETENTION = Note("retention.json", dict[str, str], None, if_damaged=None)
 # The copies beside which the cluster has started empty: see `DataStart.key_of`.
-OLDER_DATA = Note[tuple[str, ...]]("older-data.json", tuple[str, ...], (), if_damaged=None)
+OLDER_DATA = Note("older-data.json", tuple[str, ...], (), if_damaged=None)
 # By member: a mount that a reboot would not bring back, and when the data on it began, or 0.
 MANUAL_MOUNTS = Note[Mapping[str, tuple[str, int]]](
     "manual-mounts.json", dict[str, tuple[str, int]], {}, if_damaged=None
 )
 # The members that were last seen to serve from deleted files, or from below a mount point.
-DETACHED = Note[tuple[str, ...]]("detached-members.json", tuple[str, ...], (), if_damaged=None)
+DETACHED = Note("detached-members.json", tuple[str, ...], (), if_damaged=None)
 # The cluster ID of the last backup, for a state without an identity, as of an external cluster.
 SAVED_CLUSTER = Note("saved-cluster.json", str, "", if_damaged=None)
 # What is wrong with copies of backups and chains, by their URL.
@@ -285,36 +257,26 @@ DAMAGED_COPIES = Note[Mapping[str, str]]("damaged-copies.json", dict[str, str], 
 # The SHA-256 and the stamp of the large backup that was last found intact.
 HASHED_BACKUP = Note("hashed-backup.json", str, "", if_damaged=None)
 # The URLs of lost backups without a manifest. They may be another cluster's, so they get no mark.
-ACCEPTED_LOSSES = Note[tuple[str, ...]](
-    "accepted-losses.json", tuple[str, ...], (), if_damaged=None
-)
+ACCEPTED_LOSSES = Note("accepted-losses.json", tuple[str, ...], (), if_damaged=None)
 # The URLs of the files that identify the stores: see `backups/store_urls.py`.
-KNOWN_STORES = Note[tuple[str, ...]]("known-stores.json", tuple[str, ...], (), if_damaged=None)
+KNOWN_STORES = Note("known-stores.json", tuple[str, ...], (), if_damaged=None)
 # The recovery key for which a change has last copied the state into the stores.
 COPIED_FOR = Note("copied-for.json", str, "", if_damaged=None)
-LAST_COPY = Note[LastCopy | None]("last-copy.json", LastCopy, None, if_damaged=None)
+LAST_COPY = Note("last-copy.json", LastCopy, None, if_damaged=None)
 # Times in seconds since 1970 and the bytes in use, oldest first.
-SIZES = Note[tuple[tuple[float, int], ...]](
-    "sizes.json", tuple[tuple[float, int], ...], (), if_damaged=None
-)
+SIZES = Note("sizes.json", tuple[tuple[float, int], ...], (), if_damaged=None)
 # An import replaces OPERATIONS, so it is noted here. So is the take-over that follows it.
-IMPORTING = Note[OpenOperation | None]("importing.json", OpenOperation, None, if_damaged=None)
+IMPORTING = Note("importing.json", OpenOperation, None, if_damaged=None)
 # The digest of an export that was imported into an empty state: see `is_unused_import`.
 FRESH_IMPORT = Note("fresh-import.json", str, "", if_damaged=None)
 # Where members have been, the oldest first. Their data was set aside there.
-FORMER_MACHINES = Note[MachineDocuments](
-    "former-machines.json", MachineDocuments, (), if_damaged=None
-)
+FORMER_MACHINES = Note("former-machines.json", MachineDocuments, (), if_damaged=None)
 # Until a restore begins to stop members, or its files are removed.
 UNPACKED = Note("unpacked.json", Unpacked, Unpacked(), if_damaged=None)
 # What a repair has given up, until its summary is printed.
-UNSHOWN_COPIES = Note[tuple[GivenUpCopy, ...]](
-    "unshown-copies.json", tuple[GivenUpCopy, ...], (), if_damaged=None
-)
+UNSHOWN_COPIES = Note("unshown-copies.json", tuple[GivenUpCopy, ...], (), if_damaged=None)
 # The members whose volumes it has emptied, and where their data is, likewise.
-UNSHOWN_FILES = Note[tuple[tuple[str, str], ...]](
-    "unshown-files.json", tuple[tuple[str, str], ...], (), if_damaged=None
-)
+UNSHOWN_FILES = Note("unshown-files.json", tuple[tuple[str, str], ...], (), if_damaged=None)
 # The ID of the cluster that a repair has restored, until its summary is printed.
 UNSHOWN_RESTORE = Note("unshown-restore.json", str, "", if_damaged=None)
 # For each member and consumer, the first certificate to expire, as `upkeep run` last saw it.

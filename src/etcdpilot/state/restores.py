@@ -4,7 +4,6 @@ Each record precedes its deed. A restore is an open operation from just before i
 is marked as started just before its first start. Until the stop, only its files are noted.
 """
 
-import hashlib
 import os
 import shutil
 from copy import replace
@@ -15,7 +14,13 @@ from etcdpilot.files.atomic_writes import writing
 from etcdpilot.files.permissions import make_directory
 from etcdpilot.libs.durable_files import rename_durably
 from etcdpilot.model.state.operations import OpenOperation, OperationKind
-from etcdpilot.model.state.restore_record import Former, ReplacedCluster, Restore, Unpacked
+from etcdpilot.model.state.restore_record import (
+    Former,
+    ReplacedCluster,
+    Restore,
+    Unpacked,
+    token_hash,
+)
 from etcdpilot.state.directory import LockedState, StateFolder
 from etcdpilot.state.records import (
     FORMER,
@@ -236,11 +241,6 @@ def is_founding(state: StateFolder) -> bool:
     """Tell whether an unfinished restore has given this state its first cluster."""
     restore = unfinished(state)
     return restore is not None and has_switched(state, restore) and not state.read(FORMER)
-
-
-def token_hash(token: str) -> str:
-    """Return the SHA-256 of a cluster token, in hex."""
-    return hashlib.sha256(token.encode()).hexdigest()
 
 
 def recovery_folder(state: StateFolder) -> Path:

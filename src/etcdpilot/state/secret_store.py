@@ -12,7 +12,7 @@ import base64
 import json
 import re
 import threading
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Iterator, Mapping
 from contextlib import contextmanager, suppress
 from copy import replace
 from datetime import datetime
@@ -28,7 +28,14 @@ from etcdpilot.state.journal import appended, shortened
 from etcdpilot.state.lease import ClusterLease
 from etcdpilot.state.named_object import NamedObject, annotation
 from etcdpilot.state.records import JOURNAL
-from etcdpilot.state.store import RecordCopies, RecordDirectory, RecordPlaces, owner_of
+from etcdpilot.state.store import (
+    RecordChange,
+    RecordCopies,
+    RecordDirectory,
+    RecordPlaces,
+    names_in,
+    owner_of,
+)
 
 KIB = 1024
 LARGEST = 1000 * KIB  # Kubernetes allows 1 MiB
@@ -64,8 +71,7 @@ class RecordSecret:
         return self._present().get(name)
 
     def names(self, folder: str) -> list[str]:
-        places = (name.rpartition("/") for name in self._present())
-        return sorted(name for parent, _, name in places if parent == folder)
+        return names_in(folder, self._present())
 
     def holder(self) -> Holder | None:
         return self.lease.holder()
@@ -93,7 +99,7 @@ class RecordSecret:
     def append(self, name: str, line: bytes) -> None:
         self._change(name, lambda before: appended(before, line), is_note=False)
 
-    def update(self, name: str, change: Callable[[bytes | None], bytes | None]) -> None:
+    def update(self, name: str, change: RecordChange) -> None:
         self._change(name, change, is_note=True)
 
     def retire(self, suffix: str, changes: Mapping[str, bytes | None]) -> NamedObject:
@@ -155,9 +161,7 @@ class RecordSecret:
         if not self.lease.is_fresh:
             self.lease.confirm()
 
-    def _change(
-        self, name: str, change: Callable[[bytes | None], bytes | None], *, is_note: bool
-    ) -> None:
+    def _change(self, name: str, change: RecordChange, *, is_note: bool) -> None:
         with self._changing:
             failed = self._contended()
             deadline = lease.CLOCK.seconds() + lease.LIFE_SECONDS
@@ -177,9 +181,7 @@ class RecordSecret:
                     break
             raise failed
 
-    def _change_once(
-        self, name: str, change: Callable[[bytes | None], bytes | None], *, is_note: bool
-    ) -> None:
+    def _change_once(self, name: str, change: RecordChange, *, is_note: bool) -> None:
         contents = dict(self._present())
         if not is_note:
             self._require_ours()

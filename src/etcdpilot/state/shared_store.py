@@ -34,7 +34,7 @@ from etcdpilot.state.records import JOURNAL
 from etcdpilot.state.shared_document import SharedDocument
 from etcdpilot.state.shared_problems import StateFault
 from etcdpilot.state.shelf import ShelfLease
-from etcdpilot.state.store import RecordDirectory, RecordPlaces, owner_of
+from etcdpilot.state.store import RecordChange, RecordDirectory, RecordPlaces, names_in, owner_of
 from etcdpilot.state.vault import Vault, VaultSight
 
 ACTOR = "ETCDPILOT_ACTOR"
@@ -44,8 +44,6 @@ AVOIDED_SECONDS = (
     30.0  # a store that did not answer, so that a dashboard does not wait all the time
 )
 ATTEMPTS = 20
-
-RecordChange = Callable[[bytes | None], bytes | None]
 
 
 class RecordVault:
@@ -70,8 +68,7 @@ class RecordVault:
             return self._edited.get(name, contents.get(name))
 
     def names(self, folder: str) -> list[str]:
-        places = (name.rpartition("/") for name in {*self._contents(), *self._edited})
-        return sorted(name for parent, _, name in places if parent == folder)
+        return names_in(folder, {*self._contents(), *self._edited})
 
     def holder(self) -> Holder | None:
         with suppress(HostFailed):

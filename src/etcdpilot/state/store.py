@@ -5,7 +5,7 @@ Commands know a cluster by its local folder. `keep_elsewhere` gives such a folde
 
 import json
 import os
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Callable, Iterable, Iterator, Mapping
 from contextlib import AbstractContextManager, contextmanager, suppress
 from datetime import datetime
 from itertools import count
@@ -35,6 +35,7 @@ LAST_COPY_FILE = "shared-state.age"  # in the local folder of a state that is in
 LOCK, IGNORE = "lock", ".gitignore"
 LARGEST_LOG = 4 << 20  # about 12,000 steps of the journal
 WHAT = "The state directory"
+RecordChange = Callable[[bytes | None], bytes | None]
 
 
 # Where records are, for people and for other programs. Only the store knows how they are kept.
@@ -103,7 +104,7 @@ class RecordStore(Protocol):
     def append(self, name: str, line: bytes) -> None:
         """Like `write`, for the journal."""
 
-    def update(self, name: str, change: Callable[[bytes | None], bytes | None]) -> None:
+    def update(self, name: str, change: RecordChange) -> None:
         """Read, change and write in one step, without the lock. `change` may be called again."""
 
 
@@ -201,7 +202,7 @@ class RecordDirectory:
             cut = content.index(b"\n", size - LARGEST_LOG // 2)
             self.write(name, content.partition(b"\n")[0] + content[cut:])
 
-    def update(self, name: str, change: Callable[[bytes | None], bytes | None]) -> None:
+    def update(self, name: str, change: RecordChange) -> None:
         if not self.root.exists() and change(None) is None:
             return
         self.make()
@@ -280,16 +281,21 @@ class RecordsInMemory(RecordDirectory):
         return self.contents.get(name)
 
     def names(self, folder: str) -> list[str]:
-        parts = (name.rpartition("/") for name in self.contents)
-        return sorted(name for parent, _, name in parts if parent == folder)
+        return names_in(folder, self.contents)
 
-    def update(self, name: str, change: Callable[[bytes | None], bytes | None]) -> None:
+    def update(self, name: str, change: RecordChange) -> None:
         pass
 
 
 def unused_folder(root: Path, title: str) -> Path:
     folders = (root / f"{title}-{number}" for number in count(1))
     return next(each for each in folders if not each.exists())
+
+
+def names_in(folder: str, records: Iterable[str]) -> list[str]:
+    """Return the sorted names of those `records` that are directly below `folder/`, without it."""
+    places = (name.rpartition("/") for name in records)
+    return sorted(name for parent, _, name in places if parent == folder)
 
 
 def is_file_of(handle: int, path: Path) -> bool:

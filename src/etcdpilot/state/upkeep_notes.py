@@ -39,9 +39,7 @@ TASKS = Note("upkeep.json", UpkeepRecord, UpkeepRecord(), if_damaged=None)
 # What people were told. Without it, messages are sent twice, not never.
 NOTICES = Note("notices.json", SentNotices, SentNotices(), if_damaged=None)
 # Without it, the warnings that people have accepted are shown again.
-ACCEPTED: Note[tuple[AcceptedWarning, ...]] = Note(
-    "accepted-warnings.json", tuple[AcceptedWarning, ...], (), if_damaged=None
-)
+ACCEPTED = Note("accepted-warnings.json", tuple[AcceptedWarning, ...], (), if_damaged=None)
 # The changes that it has made by itself.
 HISTORY = Note(
     "automatic-changes.json",

@@ -134,7 +134,7 @@ async def test_a_member_confirms_a_compaction_only_when_it_is_finished(small, mo
     for _ in range(100):  # etcd pauses after each thousand
         answer = await client.kv.txn(then=[Put(f"/app/{n}", "v" * 200) for n in range(100)])
     await client.kv.compact(answer.header.revision)
-    connection = Mock(client=lambda: client, endpoints={"only": endpoint})
+    connection = Mock(client_of=lambda name: client.at(endpoint))
     context = Mock(connection=connection, compacted=set())
     await confirm_compaction("only", answer.header.revision, context)
     await client.maintenance.defragment()

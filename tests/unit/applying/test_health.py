@@ -98,8 +98,7 @@ class Cluster:
 
     async def proof(self, *alarms):
         endpoints = {name: Endpoint(name, 2379, secure=False) for name in "abc"}
-        client = SimpleNamespace(at=lambda endpoint: self.at(endpoint.host))
-        connection = SimpleNamespace(client=lambda: client, endpoints=endpoints)
+        connection = SimpleNamespace(client_of=self.at, endpoints=endpoints)
         statuses = tuple((name, Known(self.status(name))) for name in "abc")
         return await data_proof(connection, EtcdObservation(Known(()), statuses, alarms))
 

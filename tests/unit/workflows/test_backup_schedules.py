@@ -51,7 +51,7 @@ from etcdpilot.state.schedules import (
 from etcdpilot.workflows.backup.backup_schedule import collect, edit_file, set_schedule
 from etcdpilot.workflows.backup.prune import Pruned
 from etcdpilot.workflows.backup.store_checks import StoreCheck
-from etcdpilot.workflows.change.known_backups import known_backups
+from etcdpilot.workflows.change.answers import known_backups
 from etcdpilot.workflows.timers import systemd_timer
 from etcdpilot.workflows.upkeep import maintenance_run
 from tests.support.doubles.simulated_cluster import SimulatedCluster

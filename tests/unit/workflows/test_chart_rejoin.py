@@ -101,7 +101,7 @@ class Release:
         place = MemberLocation("m", options, str(self.data), LogSource(), "m")
         volume = PodVolume(MemberData(self.run, place, str(self.volume)), self, self.chart >= 11)
         endpoints = dict(enumerate(clients or [SimpleNamespace(cluster=self)]))
-        connection = SimpleNamespace(endpoints=endpoints, client=lambda: Mock(at=lambda x: x))
+        connection = SimpleNamespace(endpoints=endpoints, client_of=endpoints.get)
         voters = Membership.from_states(dict.fromkeys(map(str, range(working)), MemberState.VOTING))
         known = {"volumes": {"m": volume}, "connection": connection, "before_step": voters}
         return Mock(**known, added={}, clock=AsyncMock(), **{"state.read.return_value": ()})

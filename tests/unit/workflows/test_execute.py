@@ -36,11 +36,12 @@ from etcdpilot.model.state.membership import Membership
 from etcdpilot.model.state.observation import EtcdObservation, Marker, Observation
 from etcdpilot.model.state.operations import OpenOperation, OperationKind
 from etcdpilot.model.state.recorded_state import RecordedState
+from etcdpilot.model.state.restore_record import token_hash
 from etcdpilot.planning.checks.ownership_checks import is_a_strangers
 from etcdpilot.releases.local_binaries import HERE
 from etcdpilot.state.directory import StateFolder
 from etcdpilot.state.records import ADDRESSES, IDENTITY, Identity
-from etcdpilot.state.restores import note_former, token_hash
+from etcdpilot.state.restores import note_former
 from etcdpilot.workflows.change import operations
 from etcdpilot.workflows.change import planning_input as looking
 from etcdpilot.workflows.change.execute import execute

@@ -26,8 +26,12 @@ from etcdpilot.observing.installed.container_members import port_bindings
 from etcdpilot.observing.installed.routes import HostAddresses
 from etcdpilot.pki.authority import issue, make_authority
 from etcdpilot.workflows.clients.etcdctl_run import tunnelled_url
-from etcdpilot.workflows.context.host_credentials import common_credentials, with_exceptions
-from etcdpilot.workflows.context.over_ssh import HostFindings, require_routes
+from etcdpilot.workflows.context.over_ssh import (
+    HostFindings,
+    common_credentials,
+    require_routes,
+    with_exceptions,
+)
 from etcdpilot.workflows.context.own_listeners import own_listener
 from etcdpilot.workflows.context.ssh_routes import SshRoutes
 

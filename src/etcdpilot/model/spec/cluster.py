@@ -3,6 +3,7 @@ it."""
 
 from __future__ import annotations
 
+import hashlib
 import posixpath
 import re
 from collections import Counter
@@ -33,6 +34,7 @@ from etcdpilot.model.spec.issuers import Issuer
 from etcdpilot.model.spec.logins import HostKeys as HostKeys
 from etcdpilot.model.spec.logins import Ssh as Ssh
 from etcdpilot.model.spec.managers import PLAIN, AdoptedKubeadm, Manager
+from etcdpilot.model.spec.users import UserSpec, operator_user
 
 if TYPE_CHECKING:
     from etcdpilot.model.spec.backups import BackupSpec
@@ -364,6 +366,10 @@ class FileText(Struct, frozen=True):
     def name(self) -> str:
         return posixpath.basename(self.path)
 
+    @property
+    def digest(self) -> str:
+        return hashlib.sha256(self.text.encode()).hexdigest()
+
 
 @dataclass(frozen=True, slots=True)
 class ClusterSpec:
@@ -410,6 +416,11 @@ class ClusterSpec:
     def known_consumers(self) -> tuple[ConsumerSpec, ...]:
         """Return the consumers that a change must spare, also those that it does not update."""
         return (*self.consumers, *self.pending_consumers)
+
+    @property
+    def users(self) -> tuple[UserSpec, ...]:
+        """Return root, as which etcdpilot logs in, and then the users of `auth`."""
+        return (operator_user(self.encrypted), *(self.auth.users if self.auth else ()))
 
     @property
     def abilities(self) -> Abilities:

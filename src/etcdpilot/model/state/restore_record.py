@@ -6,6 +6,7 @@ join it nor be mistaken for one of its members.
 
 from __future__ import annotations
 
+import hashlib
 from collections.abc import Collection, Mapping
 from copy import replace
 from dataclasses import dataclass, field
@@ -380,3 +381,8 @@ def can_bump(version: Version | None) -> bool:
         return False
     first = {(3, 4): Version(3, 4, 27), (3, 5): Version(3, 5, 10)}
     return version >= first.get(version.line, Version(3, 6, 0))
+
+
+def token_hash(token: str) -> str:
+    """Return the SHA-256 of a cluster token, in hex."""
+    return hashlib.sha256(token.encode()).hexdigest()

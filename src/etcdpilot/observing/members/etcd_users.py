@@ -134,7 +134,7 @@ async def with_other_passwords(
 ) -> tuple[str, ...]:
     """Users that cannot log in with the password in their file. Only those are tried whose password
     was not set in this cluster."""
-    users = (operator_user(wanted.encrypted), *(wanted.auth.users if wanted.auth else ()))
+    users = wanted.users
     due = set(found.logins_due) & dict(found.users).keys() if found.enabled else set()
     refused = []
     for user in users:

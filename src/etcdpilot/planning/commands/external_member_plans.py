@@ -29,6 +29,8 @@ from etcdpilot.planning.checks import proof
 from etcdpilot.planning.checks.general_checks import plan_of
 from etcdpilot.planning.converge.member_changes import departure_of
 
+REQUESTED = "it was requested"
+
 
 def with_newcomer(wanted: ClusterSpec, name: str, peer_urls: tuple[str, ...]) -> ClusterSpec:
     """The cluster with this member instead of any other with its name or one of its URLs: etcd
@@ -106,11 +108,7 @@ def leave_plan(inputs: PlanningInput, name: str) -> Plan:
         return unlisted_plan(inputs, f"remove {name}")
     if name not in inputs.entries:
         return plan_of(inputs)
-    return plan_of(inputs, leave(inputs, name))
-
-
-def leave(inputs: PlanningInput, name: str) -> Iterator[Step]:
-    yield from departure_of(name, inputs, "it was requested").steps
+    return plan_of(inputs, departure_of(name, inputs, REQUESTED).steps)
 
 
 def replace_plan(inputs: PlanningInput, name: str, peer_urls: tuple[str, ...]) -> Plan:
@@ -120,7 +118,9 @@ def replace_plan(inputs: PlanningInput, name: str, peer_urls: tuple[str, ...]) -
     is_down = inputs.observed.membership.is_down(name)
     if not (is_down or isinstance(inputs.entries.get(name), HiddenLearner)):
         return join_plan(inputs, name, peer_urls)
-    return adding_plan(inputs, [*leave(inputs, name), AddLearner(name, peer_urls)])
+    return adding_plan(
+        inputs, [*departure_of(name, inputs, REQUESTED).steps, AddLearner(name, peer_urls)]
+    )
 
 
 def move_plan(

@@ -30,7 +30,6 @@ from etcdpilot.model.spec.upkeep_policy import (
 from etcdpilot.model.units import roughly, time_text
 
 MONDAY = datetime(2024, 1, 1, tzinfo=UTC)
-DAILY, WEEKLY = timedelta(days=1), timedelta(weeks=1)
 TRIES = 24  # of a task that fails, within its interval
 
 WAITS = " A change waits for your consent."
@@ -49,10 +48,10 @@ def intervals(wanted: ClusterSpec) -> Mapping[Task, timedelta]:
     return {
         Task.CERTIFICATES: EVERY_RUN,
         Task.REPAIR: EVERY_RUN,
-        Task.BACKUP: interval_of(wanted.backup.schedule) if wanted.backup else DAILY,
+        Task.BACKUP: interval_of(wanted.backup.schedule) if wanted.backup else DAY,
         Task.DEFRAGMENT: EVERY_RUN,
-        Task.COMPARE: DAILY,
-        Task.TEST_RESTORE: WEEKLY,
+        Task.COMPARE: DAY,
+        Task.TEST_RESTORE: WEEK,
         Task.DOCTOR: EVERY_RUN,
         **notify,
     }

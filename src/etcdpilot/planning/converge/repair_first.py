@@ -51,11 +51,8 @@ def repair_first(refused: Plan, inputs: PlanningInput) -> Plan:
     is_blocked = refused.refusals and (lost_members(inputs) or inputs.observed.etcd.alarms)
     would_fail = not refused.refusals and crashing_members(inputs) - lost_data(inputs).keys()
     steps = removals(inputs) if is_blocked or would_fail else ()
-    if steps:
-        warnings = (*removal_warnings(inputs, steps), REPAIR_FIRST)
-        repair = plan_of(inputs, steps, warnings=warnings)
-        if not repair.refusals:
-            return replace(repair, continues=True)
+    if steps and (repair := as_first_part(steps, inputs)):
+        return repair
 
     waiting = members_to_repair(inputs)
     if not (refused.refusals and waiting):
@@ -87,10 +84,7 @@ def without_failed_successors(inputs: PlanningInput) -> Plan | None:
         and observed.membership.is_voting(retired(name))
         and observed.membership.state_of(name) in (MemberState.DOWN, MemberState.ADDED)
     ]
-    if not steps or not observed.membership.quorum.holds:
-        return None
-    removal = plan_of(inputs, steps, warnings=(REPAIR_FIRST,))
-    return None if removal.refusals else replace(removal, continues=True)
+    return as_first_part(tuple(steps), inputs) if steps and inputs.has_quorum else None
 
 
 def before_other_removals(steps: Iterable[Step], inputs: PlanningInput) -> Plan | None:
@@ -115,8 +109,12 @@ def before_other_removals(steps: Iterable[Step], inputs: PlanningInput) -> Plan 
         for each in head
     ):
         return None
-    warnings = (*removal_warnings(inputs, tuple(head)), REPAIR_FIRST)
-    repair = plan_of(inputs, head, warnings=warnings)
+    return as_first_part(tuple(head), inputs)
+
+
+def as_first_part(steps: tuple[Step, ...], inputs: PlanningInput) -> Plan | None:
+    """Plan only these steps, and leave the rest to a new plan. Return None if they are refused."""
+    repair = plan_of(inputs, steps, warnings=(*removal_warnings(inputs, steps), REPAIR_FIRST))
     return None if repair.refusals else replace(repair, continues=True)
 
 

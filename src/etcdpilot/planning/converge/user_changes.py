@@ -23,7 +23,6 @@ from etcdpilot.model.spec.users import (
     AuthSpec,
     Login,
     RoleSpec,
-    operator_user,
     password_file_name,
 )
 from etcdpilot.model.steps.consumer_steps import UpdateConsumer
@@ -75,7 +74,7 @@ def with_users(inputs: PlanningInput, steps: Sequence[Step]) -> tuple[Step, ...]
         first.append(DisableAuthentication())
     first += role_changes(auth, observed)
     last: list[Step] = []
-    for step in user_changes(inputs, auth, observed):
+    for step in user_changes(inputs, observed):
         if switches_to_certificate(step):
             last.append(step)
         else:
@@ -124,12 +123,10 @@ def role_changes(auth: AuthSpec, observed: AuthObservation) -> Iterator[UserStep
             yield SaveRole(role.name, role.name not in existing, grants, revokes, affected_users)
 
 
-def user_changes(
-    inputs: PlanningInput, auth: AuthSpec, observed: AuthObservation
-) -> Iterator[SaveUser]:
+def user_changes(inputs: PlanningInput, observed: AuthObservation) -> Iterator[SaveUser]:
     """Yield a step for each user that is missing, or whose login or roles must change."""
     existing = dict(observed.users)
-    for user in (operator_user(inputs.wanted.encrypted), *auth.users):
+    for user in inputs.wanted.users:
         before = existing.get(user.name, ())
         grants = tuple(role for role in user.roles if role not in before)
         revokes = tuple(role for role in before if role not in user.roles)

@@ -22,7 +22,6 @@ from etcdpilot.workflows.change.applied_retention import (
     note_retention,
     recorded_file,
 )
-from etcdpilot.workflows.change.outdated_copies import digest_of
 from etcdpilot.workflows.context.cluster_file import interpret, read_file
 from etcdpilot.workflows.context.dry_run import IS_DRY_RUN
 
@@ -78,7 +77,7 @@ def pending_edits(wanted: ClusterSpec, applied: AppliedFile) -> tuple[SettingCha
     again, because the file then says how it runs.
     """
     assert wanted.file is not None
-    if digest_of(wanted.file) == applied.digest:
+    if wanted.file.digest == applied.digest:
         return ()
     present = settings_of(wanted.file.text)
     if any(each.key.startswith("adopted.") for each in differences(applied.settings, present)):

@@ -1,5 +1,6 @@
 """Locks the state directory and the hosts, so that only one command changes a cluster at a time."""
 
+import asyncio
 import sys
 from collections.abc import AsyncIterator
 from contextlib import AbstractAsyncContextManager, asynccontextmanager, nullcontext, suppress
@@ -11,11 +12,12 @@ from etcdpilot.model.advice import Command
 from etcdpilot.model.errors import SpecError
 from etcdpilot.model.reports.survivors import RECOVERIES
 from etcdpilot.model.spec.abilities import LockPlace
+from etcdpilot.model.state.locks import Progress
 from etcdpilot.state.directory import LockedState, state_home
+from etcdpilot.state.lease import ClusterLease
 from etcdpilot.state.lock import locked, owner_line
 from etcdpilot.state.records import CONTROLLER
 from etcdpilot.state.restores import begun
-from etcdpilot.workflows.change.lease_lock import LeaseLock
 from etcdpilot.workflows.context.cluster_context import (
     ClusterContext,
     LockedContext,
@@ -149,3 +151,28 @@ def write_pending_records(context: LockedContext, *, is_automatic: bool = False)
         journal = journal_of(context, is_automatic=is_automatic)
         journal.write("lock taken over", what, context.clock.now())
         context.lock.taken_over = None
+
+
+class LeaseLock(HeldLock):
+    """Holds the cluster lock as a Lease in Kubernetes."""
+
+    def __init__(self, lease: ClusterLease) -> None:
+        self._lease, self.before = lease, lease.before
+
+    async def confirm(self) -> None:
+        """Ask Kubernetes whether the Lease is still ours, and raise an error if it is not."""
+        await asyncio.to_thread(self._lease.confirm)
+
+    async def require(self) -> None:
+        """Confirm the Lease, unless it was confirmed a moment ago."""
+        if not self._lease.is_fresh:
+            await self.confirm()
+
+    async def begin(self, progress: Progress, *, first_start: bool = False) -> None:
+        """Note the step that begins in the Lease, and confirm that the Lease is ours."""
+        self._lease.progress = progress
+        await self.confirm()
+
+    def end(self) -> None:
+        """Note in the Lease that no step is running any more."""
+        self._lease.progress = None

@@ -23,7 +23,7 @@ from etcdpilot.state.directory import StateFolder
 from etcdpilot.state.generation_records import kept_file
 from etcdpilot.workflows.change.applied_retention import recorded_file, with_agreed_timers
 from etcdpilot.workflows.change.interface import Change, CurrentFile
-from etcdpilot.workflows.change.outdated_copies import digest_of, outdated_first
+from etcdpilot.workflows.change.outdated_copies import outdated_first
 from etcdpilot.workflows.change.purposes import every_edit
 from etcdpilot.workflows.context import cluster_context, cluster_file
 
@@ -155,7 +155,7 @@ async def without_other_edits(
         async with cluster_context.open_cluster(wanted, state):  # assumes its first records
             pass
     applied = recorded_file(wanted, state)
-    if applied is None or (applied.digest == digest_of(wanted.file) and kept_file(state, applied)):
+    if applied is None or (applied.digest == wanted.file.digest and kept_file(state, applied)):
         return None  # without importing the parser of cluster files, which takes 0.2 s
     identity = state.identity()
     if identity is None or not identity.formed:

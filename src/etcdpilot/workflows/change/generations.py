@@ -44,7 +44,7 @@ from etcdpilot.state.lock import user
 from etcdpilot.state.records import COPIED_FOR, FORMER, GENERATION, LINEAGE_SUFFIX, PASSWORDS
 from etcdpilot.state.restores import has_switched, under_way
 from etcdpilot.workflows.change.applied_retention import agreed_settings, note_retention
-from etcdpilot.workflows.change.outdated_copies import cluster_ids_of, digest_of, is_tracked, latest
+from etcdpilot.workflows.change.outdated_copies import cluster_ids_of, is_tracked, latest
 
 if TYPE_CHECKING:
     from etcdpilot.model.plans.plans import Plan
@@ -238,13 +238,13 @@ def with_file(
 
     With `agreed` settings, their retention stays, and an edit of it remains pending.
     """
-    if applied is not None and applied.digest == digest_of(file):
+    if applied is not None and applied.digest == file.digest:
         return applied
     from etcdpilot.clusterfile.written_settings import settings_of
 
     written = settings_of(file.text)
     settings = written if agreed is None else with_retention_of(written, agreed, RETENTION_KEYS)
-    digest = digest_of(file) if settings == written else digest_of(file) + OTHER_RETENTION
+    digest = file.digest if settings == written else file.digest + OTHER_RETENTION
     return after_applying(applied, settings, digest, made)
 
 

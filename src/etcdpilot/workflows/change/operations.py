@@ -13,7 +13,6 @@ from etcdpilot.model.errors import PLAN_AGAIN, Refused, StalePlanError
 from etcdpilot.model.etcd.v2_api import REMOVED
 from etcdpilot.model.plans.events import Done, PlanBecameStale, Waiting
 from etcdpilot.model.plans.plans import Refusal
-from etcdpilot.model.spec.users import operator_user
 from etcdpilot.model.steps.release_steps import CheckOldRelease, CheckStoredMembership
 from etcdpilot.model.steps.step_facts import Trait, hosts_with_trait
 from etcdpilot.model.steps.steps import SaveSnapshot
@@ -86,7 +85,7 @@ def with_inputs_required(context: ClusterContext, inputs: PlanningInput, full_pl
 
     wanted = context.wanted
     if wanted.auth is not None:
-        for user in (operator_user(wanted.encrypted), *wanted.auth.users):
+        for user in wanted.users:
             password_of(context.state, user)
     return replace(full_plan, refusals=full_plan.refusals or tuple(missing_file_refusals(inputs)))
 

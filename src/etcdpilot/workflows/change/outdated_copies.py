@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import asyncio
-import hashlib
 from collections.abc import AsyncIterator, Awaitable
 from contextlib import AsyncExitStack, asynccontextmanager, suppress
 from copy import replace
@@ -113,11 +112,6 @@ def state_outdatedness(
     return replace(outdated, cluster_ids=newest.cluster_ids)
 
 
-def digest_of(file: FileText) -> str:
-    """Return the SHA-256 of the file's text, in hexadecimal."""
-    return hashlib.sha256(file.text.encode()).hexdigest()
-
-
 def is_tracked(wanted: ClusterSpec) -> bool:
     """Tell whether the applied versions of this cluster's file are recorded, to detect old copies.
 
@@ -140,7 +134,7 @@ def needed_edits(
     """
     if not is_tracked(context.wanted) or REVERT in context.waived:
         return ()
-    if digest_of(file) == applied.digest or has_had(context.state, file.path, applied):
+    if file.digest == applied.digest or has_had(context.state, file.path, applied):
         return ()
     from etcdpilot.clusterfile.written_settings import settings_of
     from etcdpilot.planning.checks.outdated import makes_edits, missing_edits

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import asyncio
-import hashlib
 from copy import replace
 from typing import TYPE_CHECKING
 
@@ -14,6 +13,7 @@ from etcdpilot.model.spec.issuers import KEY_IS_OUTSIDE
 from etcdpilot.model.spec.revocations import EMPTY_LIST
 from etcdpilot.model.state.membership import MemberState
 from etcdpilot.model.state.recorded_state import RecordedState
+from etcdpilot.model.state.restore_record import token_hash
 from etcdpilot.observing.recorded_state import open_connection, remember, remember_identity
 from etcdpilot.state.directory import StateFolder
 from etcdpilot.state.passphrases import has_ca_passphrase
@@ -260,5 +260,4 @@ def updated_identity(wanted: ClusterSpec, identity: Identity) -> Identity:
     new = new_identity(wanted, wanted.token or identity.token)
     if new.token == identity.token:
         return replace(new, tried=identity.tried)
-    old_token_digest = hashlib.sha256(identity.token.encode()).hexdigest()
-    return replace(new, tried=(*identity.tried, old_token_digest))
+    return replace(new, tried=(*identity.tried, token_hash(identity.token)))

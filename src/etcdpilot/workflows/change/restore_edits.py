@@ -21,10 +21,10 @@ from etcdpilot.model.errors import HostFailed
 from etcdpilot.model.etcd.space import DEFAULT_QUOTA
 from etcdpilot.model.etcd.versions import Version
 from etcdpilot.model.spec.cluster import ClusterSpec, MemberSpec
+from etcdpilot.model.spec.pods import amount
 from etcdpilot.model.state.generations import SettingChange
 from etcdpilot.planning.checks.new_data import is_too_small
 from etcdpilot.planning.checks.outdated import is_tunable
-from etcdpilot.workflows.change.pod_edits import needs_of_pods
 from etcdpilot.workflows.change.purposes import OF_MACHINE, PendingEdits
 
 # What differs at another site: its machines, their certificates, and the programs that run there.
@@ -154,3 +154,14 @@ def newer_release(pending: PendingEdits, snapshot: Path) -> Iterator[SettingChan
     written_by = progress.storage_version or progress.cluster_version
     if written_by and Version.parse(written_by).line > before.line:
         yield from pending.of_release(after)
+
+
+def needs_of_pods(pending: PendingEdits) -> list[SettingChange]:
+    """Select how images are pulled, and larger volumes: the old data stays beside the restored."""
+    before, after = pending.applied.pods, pending.written.pods
+    if before is None or after is None:
+        return []
+    edits = pending.matching(r"hosts\.kubernetes\.(tools-image|pull-)")
+    if amount(after.storage_size) > amount(before.storage_size):
+        edits += pending.matching(r"hosts\.kubernetes\.storage\.size")
+    return edits

@@ -1,6 +1,5 @@
 """Describes a cluster as its members serve clients, while an edit of `tls.mode` is pending."""
 
-import hashlib
 from copy import replace
 
 from etcdpilot.state.records import GENERATION
@@ -17,9 +16,7 @@ def as_it_serves(cluster: Cluster) -> Cluster:
     state = state_of(wanted, cluster.state)
     generation = state.read(GENERATION)
     applied = generation.file if generation else None
-    if applied is None or wanted.file is None:
-        return cluster
-    if hashlib.sha256(wanted.file.text.encode()).hexdigest() == applied.digest:
+    if applied is None or wanted.file is None or wanted.file.digest == applied.digest:
         return cluster
 
     from etcdpilot.workflows.change.applied_file import as_applied, pending_edits

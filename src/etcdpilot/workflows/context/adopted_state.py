@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import asyncio
-import hashlib
 import posixpath
 import secrets
 import socket
@@ -156,8 +155,7 @@ def first_generation(printed: ClusterSpec) -> Generation:
 
     assert printed.file is not None and printed.adopted is not None
     made = Authorship("adopt", user(), socket.gethostname(), datetime.now(UTC))
-    digest = hashlib.sha256(printed.file.text.encode()).hexdigest()
-    applied = AppliedFile(made, digest, settings_of(printed.file.text))
+    applied = AppliedFile(made, printed.file.digest, settings_of(printed.file.text))
     cluster_ids = (printed.adopted.cluster_id,)
     return Generation(0, secrets.token_hex(6), made, cluster_ids=cluster_ids, file=applied)
 

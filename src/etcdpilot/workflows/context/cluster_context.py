@@ -327,8 +327,6 @@ def keep_assumed(context: ClusterContext, command: str) -> None:
 def fetch_credentials(wanted: ClusterSpec, root: Path, command: str) -> None:
     """For a command that needs the certificates of etcdpilot as files. Those of an adopted cluster
     are only on its hosts at first, and a copy of a member's certificate expires."""
-    if wanted.adopted is None:
-        return
     state = StateFolder(root)
     from etcdpilot.workflows.context.adopted_state import needs_new_copy
 

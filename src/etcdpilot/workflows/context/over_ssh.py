@@ -6,6 +6,7 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import ExitStack, contextmanager, suppress
+from copy import replace
 from importlib import import_module
 
 from msgspec import Struct, field
@@ -20,6 +21,7 @@ from etcdpilot.hosts.concurrency import cancel_all
 from etcdpilot.hosts.connection.ssh_login import SSH_PORT, SshLogin, has_answered
 from etcdpilot.hosts.foreign.remote_machine import RemoteMachine, SshThread
 from etcdpilot.hosts.setup.measurements import OWN_ADDRESSES
+from etcdpilot.libs.certificate_dates import periods
 from etcdpilot.model.advice import Remedy
 from etcdpilot.model.errors import HostFailed, SpecError
 from etcdpilot.model.reports.progress import route_listener
@@ -45,7 +47,7 @@ from etcdpilot.observing.installed.own_machine import (
     without_rivals,
 )
 from etcdpilot.observing.installed.routes import HostAddresses, address_of, distinct_url
-from etcdpilot.workflows.context.host_credentials import common_credentials, with_exceptions
+from etcdpilot.pki.certificate_parser import chain_or_nothing
 from etcdpilot.workflows.context.own_listeners import OwnListener, own_listener
 from etcdpilot.workflows.context.ssh_routes import (
     SshRoutes,
@@ -293,3 +295,46 @@ def credentials_for(
     common = common_credentials([own for _, own in pairs])
     by_address = {address_of(distinct_url(member, members)): own for member, own in pairs}
     return common and thread.begin(with_exceptions(common, by_address)).result()
+
+
+TRIAL_SECONDS = 1.5
+
+
+def common_credentials(of_hosts: Sequence[TlsCredentials]) -> TlsCredentials | None:
+    """Take those that most hosts trust. The newest ones may be those of a stray host."""
+    cas = [each.ca for each in of_hosts if each.ca]
+
+    def rank(own: TlsCredentials) -> tuple[bool, int, float]:
+        signers = {ca for ca in set(cas) if chain_or_nothing(own.certificate, ca)}
+        end = periods(own.certificate)[0][1]
+        return own.ca in signers, sum(ca in signers for ca in cas), end.timestamp()
+
+    whole = [each for each in of_hosts if each.certificate and each.ca]
+    return max(whole, key=rank, default=None) or next(iter(of_hosts), None)
+
+
+async def with_exceptions(
+    common: TlsCredentials, by_address: Mapping[tuple[str, int], TlsCredentials]
+) -> TlsCredentials:
+    apart = {address: own for address, own in by_address.items() if own.ca not in (b"", common.ca)}
+    accepted = await asyncio.gather(*(accepted_at(x, own, common) for x, own in apart.items()))
+    return replace(common, exceptions=tuple(zip(apart, accepted, strict=True)))
+
+
+async def accepted_at(
+    address: tuple[str, int], own: TlsCredentials, common: TlsCredentials
+) -> TlsCredentials:
+    """Try its own client certificate: etcd trusts the CA that its file had at its start."""
+    from etcdpilot.etcd.http_session import context_for, get
+
+    of_host, of_others = (replace(each, ca=own.ca + common.ca) for each in (own, common))
+    if own.certificate == common.certificate:
+        return of_host
+    try:
+        async with asyncio.timeout(scaled(TRIAL_SECONDS)):
+            await get(Endpoint(*address, secure=True), "/version", context_for(of_host))
+    except TimeoutError, ConnectionRefusedError:  # it is down, so its files decide
+        return of_host if chain_or_nothing(own.certificate, own.ca) else of_others
+    except OSError, ValueError:
+        return of_others
+    return of_host

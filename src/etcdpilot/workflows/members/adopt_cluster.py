@@ -14,8 +14,7 @@ from datetime import UTC, datetime
 
 from msgspec import Struct, field
 
-from etcdpilot.clusterfile.adopted_cluster_file import adopted_file, require_manageable
-from etcdpilot.clusterfile.adopted_pods import pods_file
+from etcdpilot.clusterfile.adopted_cluster_file import adopted_file, pods_file, require_manageable
 from etcdpilot.clusterfile.load import load
 from etcdpilot.clusterfile.write import read_hosts
 from etcdpilot.etcd.cluster_connection import ClusterConnection, TlsCredentials

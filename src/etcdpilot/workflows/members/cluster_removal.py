@@ -32,7 +32,7 @@ from etcdpilot.model.reports.way_back import best_of_each_side
 from etcdpilot.model.sentences import listed
 from etcdpilot.model.spec.pods import DATA_LABEL, ClaimState
 from etcdpilot.model.state.operations import OpenOperation, OperationKind
-from etcdpilot.model.state.restore_record import Former, GivenUpCopy
+from etcdpilot.model.state.restore_record import Former, GivenUpCopy, token_hash
 from etcdpilot.model.steps.step_facts import DataEffect
 from etcdpilot.observing.clock import SystemClock
 from etcdpilot.observing.keys.kubernetes_keys import serves_kubernetes
@@ -45,7 +45,7 @@ from etcdpilot.state.directory import StateFolder
 from etcdpilot.state.given_up import note_given_up
 from etcdpilot.state.lock import locked
 from etcdpilot.state.records import FORMER, GIVEN_UP, KEPT_DATA, OPERATIONS, SCHEDULES, KeptData
-from etcdpilot.state.restores import has_switched, token_hash, unfinished
+from etcdpilot.state.restores import has_switched, unfinished
 from etcdpilot.state.schedules import JobKind, note_place_of_units, own_job
 from etcdpilot.state.store import RecordDirectory, keep_here
 from etcdpilot.state.upkeep_notes import only_run

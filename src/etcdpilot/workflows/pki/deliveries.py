@@ -7,7 +7,7 @@ from contextlib import contextmanager
 from copy import replace
 from pathlib import Path
 
-from etcdpilot.applying.serials import keep_client_serials
+from etcdpilot.applying.certificates import keep_client_serials
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import SpecError
 from etcdpilot.model.reports.certificate_rows import ISSUED

@@ -10,8 +10,7 @@ from etcdpilot.state.directory import LockedState
 from etcdpilot.state.lease import ClusterLease
 from etcdpilot.state.lock import owner_line
 from etcdpilot.state.named_object import NamedObject
-from etcdpilot.workflows.change.cluster_lock import tell_on_stderr
-from etcdpilot.workflows.change.lease_lock import LeaseLock
+from etcdpilot.workflows.change.cluster_lock import LeaseLock, tell_on_stderr
 from etcdpilot.workflows.context.over_pods import FoundPods
 
 

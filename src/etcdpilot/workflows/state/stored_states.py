@@ -20,7 +20,7 @@ from etcdpilot.model.advice import Advice, Command, Remedy
 from etcdpilot.model.errors import Refused, SpecError
 from etcdpilot.model.spec.cluster import ClusterSpec
 from etcdpilot.model.state.generations import AppliedFile
-from etcdpilot.model.state.restore_record import Former
+from etcdpilot.model.state.restore_record import Former, token_hash
 from etcdpilot.state.directory import StateFolder
 from etcdpilot.state.records import (
     ABOUT_HOSTS,
@@ -30,7 +30,6 @@ from etcdpilot.state.records import (
     IDENTITY,
     OPERATIONS,
 )
-from etcdpilot.state.restores import token_hash
 from etcdpilot.state.sealed_copy import PrivateKeys, is_signed_copy, open_copy
 from etcdpilot.state.store import RecordsInMemory
 from etcdpilot.workflows.change.state_in_backups import read_copy

@@ -22,7 +22,7 @@ from etcdpilot.model.knowledge import Known
 from etcdpilot.model.sentences import listed, quoted
 from etcdpilot.model.spec.cluster import ClusterSpec, MemberSpec
 from etcdpilot.model.spec.local_files import Need
-from etcdpilot.model.spec.users import ROOT, operator_user
+from etcdpilot.model.spec.users import ROOT
 from etcdpilot.model.state.generations import LOGINS as LOGINS_PART
 from etcdpilot.model.state.generations import Generation
 from etcdpilot.model.state.locks import Controller
@@ -409,7 +409,7 @@ async def keep_accepted_passwords(
     rejected = []
     connection = open_connection(wanted, state, context.hosts.routes)
     try:
-        for user in (operator_user(wanted.encrypted), *wanted.auth.users):
+        for user in wanted.users:
             if (password := password_of(state, user)) is None or user.password_file:
                 continue
             note_login(state, user.name, digest_of(context.identity.cluster_id, password))

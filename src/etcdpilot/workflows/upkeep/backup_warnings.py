@@ -21,7 +21,7 @@ from etcdpilot.model.spec.backups import FullerBackup
 from etcdpilot.model.spec.cluster import ClusterSpec
 from etcdpilot.model.units import plural
 from etcdpilot.observing.keys.key_counts import count_differences
-from etcdpilot.planning.commands.maintenance_tasks import DAILY, intervals
+from etcdpilot.planning.commands.maintenance_tasks import DAY, intervals
 from etcdpilot.state.directory import StateFolder
 from etcdpilot.state.records import FULLER_BACKUPS
 from etcdpilot.state.upkeep_notes import ACCEPTED
@@ -217,6 +217,6 @@ def unfinished_work(
         "\n".join(dict.fromkeys(reasons)),
         Remedy("Remove the cause. Then run:", command),
         severity=Severity.WARNING,
-        is_lasting=intervals(wanted)[Task.BACKUP] > DAILY,  # a second try would come too late
+        is_lasting=intervals(wanted)[Task.BACKUP] > DAY,  # a second try would come too late
     )
     return (warning,)

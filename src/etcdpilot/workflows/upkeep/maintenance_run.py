@@ -36,7 +36,7 @@ from etcdpilot.model.reports.maintenance import (
 )
 from etcdpilot.model.spec.upkeep_policy import Action, AutomaticChange
 from etcdpilot.model.units import plural
-from etcdpilot.planning.commands.maintenance_tasks import WEEKLY, due_tasks, intervals
+from etcdpilot.planning.commands.maintenance_tasks import WEEK, due_tasks, intervals
 from etcdpilot.platforms.registry import platform_of
 from etcdpilot.state.last_backup import predates_restore
 from etcdpilot.state.records import UNPACKED
@@ -282,7 +282,7 @@ async def diagnose(cluster: MaintainedCluster) -> TaskResult:
     note_losses(diagnosis.evidence, cluster.state)
     result, defragmented = doctor_result(diagnosis), cluster.state.read(TASKS).of(Task.DEFRAGMENT)
     waits_since = defragmented.waits_since if defragmented else None
-    if waits_since and now() - waits_since <= WEEKLY:  # by then, each window was open
+    if waits_since and now() - waits_since <= WEEK:  # by then, each window was open
         troubles = tuple(each for each in result.troubles if each.code != DATABASE_FRAGMENTED)
         return replace(result, troubles=troubles)
     return result
