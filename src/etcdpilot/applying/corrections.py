@@ -28,6 +28,7 @@ from etcdpilot.model.steps.correction_steps import (
 )
 from etcdpilot.observing.installed.edited_members import after_edits
 from etcdpilot.observing.members.member_status import ask_only
+from etcdpilot.observing.starts.failed_starts import damage_in_log
 from etcdpilot.state.given_up import note_place
 
 # A member that was down may wait for others, or answer at another URL from now on. Then it is
@@ -120,8 +121,6 @@ async def restart_or_roll_back(step: CorrectMembers, context: StepContext) -> No
 
 async def logged_damage(correction: MemberCorrection, member: ForeignMember) -> str:
     """Return the damage of its data that a member's log gives as the cause of its failed start."""
-    from etcdpilot.observing.starts.failed_starts import damage_in_log
-
     asked = MemberLocation(correction.name, {}, correction.data, member.installed.log)
     return await damage_in_log(member.installed.machine.run, asked)
 

@@ -2,20 +2,16 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
-
+from etcdpilot.applying.context import StepContext
 from etcdpilot.applying.users import process_mark
 from etcdpilot.hosts.concurrency import gather_all
 from etcdpilot.model.spec.files import FileToWrite
 from etcdpilot.model.state.recorded_state import OpenWatches
+from etcdpilot.model.steps.certificate_steps import RevokeCertificates
 from etcdpilot.pki.revocation_lists import list_der
 from etcdpilot.rendering.certificate_files import list_file
 from etcdpilot.state.records import OPEN_WATCHES
 from etcdpilot.state.watch_records import recorded_watches
-
-if TYPE_CHECKING:
-    from etcdpilot.applying.context import StepContext
-    from etcdpilot.model.steps.certificate_steps import RevokeCertificates
 
 
 async def revoke(step: RevokeCertificates, context: StepContext) -> None:

@@ -11,6 +11,7 @@ from typing import TYPE_CHECKING, Protocol
 
 from msgspec import Struct
 
+from etcdpilot.kube.interface import KubeNotFound, KubeRejected
 from etcdpilot.libs.log_formats import parse_record, unwrap
 from etcdpilot.model.errors import HostFailed
 from etcdpilot.model.spec.containers import ENGINE_LOG, OWN_ENGINE
@@ -168,8 +169,6 @@ class ContainerLog(Struct, frozen=True):
         )
 
     async def recent(self, lines: int) -> str:
-        from etcdpilot.kube.interface import KubeRejected
-
         place, texts = (self.namespace, self.pod), []
         read = partial(self.api.logs, *place, container=self.container, lines=lines, seconds=3600)
         for previous in (True, False):
@@ -180,8 +179,6 @@ class ContainerLog(Struct, frozen=True):
     async def follow(self, lines: int) -> AsyncIterator[str]:
         """Kubernetes ends the stream with the container. Until the next one starts, it refuses, or
         sends the same lines again."""
-        from etcdpilot.kube.interface import KubeNotFound, KubeRejected
-
         shown = ""
         async for shown in self._stream(lines):
             yield shown

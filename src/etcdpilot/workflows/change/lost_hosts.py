@@ -21,6 +21,7 @@ from etcdpilot.model.errors import EtcdpilotError
 from etcdpilot.model.knowledge import Known, Unknown
 from etcdpilot.model.member_refs import MemberRole, plain_name, role_of
 from etcdpilot.model.state.recorded_state import LostHost
+from etcdpilot.state.lock import locked
 from etcdpilot.state.records import LOST_HOSTS
 
 if TYPE_CHECKING:
@@ -148,8 +149,6 @@ def record_returns(context: ClusterContext, command: str) -> None:
     before = state.stored(LOST_HOSTS)
     if remaining == before or context.lock is not None:
         return
-    from etcdpilot.state.lock import locked
-
     ended = set(before) - set(remaining)
     with suppress(EtcdpilotError, OSError), locked(state, command, context.clock.now()) as held:
         held.write(LOST_HOSTS, tuple(x for x in held.stored(LOST_HOSTS) if x not in ended))

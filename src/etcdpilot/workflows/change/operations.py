@@ -7,6 +7,7 @@ from copy import replace
 from functools import partial
 from typing import TYPE_CHECKING
 
+from etcdpilot.applying.engine import carry_out
 from etcdpilot.libs.prompts import ask_in_own_thread
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import PLAN_AGAIN, Refused, StalePlanError
@@ -17,6 +18,8 @@ from etcdpilot.model.steps.release_steps import CheckOldRelease, CheckStoredMemb
 from etcdpilot.model.steps.step_facts import Trait, hosts_with_trait
 from etcdpilot.model.steps.steps import SaveSnapshot
 from etcdpilot.observing.recorded_state import remember_identity
+from etcdpilot.planning.checks.given import missing_file_refusals
+from etcdpilot.planning.converge.revocation_changes import unlisted_warnings
 from etcdpilot.state.schedules import missing_schedules
 from etcdpilot.state.user_passwords import password_of
 from etcdpilot.state.watch_records import note_restarted
@@ -28,6 +31,7 @@ from etcdpilot.workflows.change.planning_input import (
     record_member_ids,
 )
 from etcdpilot.workflows.change.returned_members import with_returned_hosts
+from etcdpilot.workflows.context.backup_stores import open_with_login
 from etcdpilot.workflows.context.cluster_context import (
     RELEASE,
     ClusterContext,
@@ -35,6 +39,7 @@ from etcdpilot.workflows.context.cluster_context import (
     journal_of,
 )
 from etcdpilot.workflows.context.machines import note_newcomers
+from etcdpilot.workflows.context.time_limit import TIME_LIMIT
 
 if TYPE_CHECKING:
     from collections.abc import Mapping
@@ -81,8 +86,6 @@ async def plan(context: ClusterContext, *, is_apply: bool = False) -> Plan:
 def with_inputs_required(context: ClusterContext, inputs: PlanningInput, full_plan: Plan) -> Plan:
     """Refuse the plan if a provided certificate is missing, and raise SpecError for a password file
     that exists but cannot be used. Without its file, an existing user keeps its password."""
-    from etcdpilot.planning.checks.given import missing_file_refusals
-
     wanted = context.wanted
     if wanted.auth is not None:
         for user in wanted.users:
@@ -182,9 +185,6 @@ async def apply(
     context = context.for_plan(agreed)
     recorded = load_records(context, agreed)
     await prepare(context, agreed)  # its work in the background goes on during the imports
-    from etcdpilot.applying.engine import carry_out
-    from etcdpilot.workflows.context.time_limit import TIME_LIMIT
-
     context.state.keep_assumed()
     note_newcomers(context.wanted, context.state)
     executor = make_executor(context, recorded, journal_of(context, is_automatic=is_automatic))
@@ -241,7 +241,6 @@ def make_executor(
     """Return an executor that works on this cluster, under its lock."""
     from etcdpilot.applying.executor import StepExecutor
     from etcdpilot.workflows.change.cluster_lock import tell_on_stderr
-    from etcdpilot.workflows.context.backup_stores import open_with_login
 
     executor = StepExecutor(
         context.wanted,
@@ -311,7 +310,6 @@ def plan_from_inputs(
     """Plan `apply`, and add the refusals and warnings that depend on files of this machine."""
     from etcdpilot.applying.versions import source_refusals
     from etcdpilot.planning.commands.apply import plan as apply_plan
-    from etcdpilot.planning.converge.revocation_changes import unlisted_warnings
 
     full_plan = apply_plan(
         with_trusted_cas(context, inputs), context.waived, ends_watches=ends_watches

@@ -7,7 +7,6 @@ from collections.abc import AsyncIterator, Awaitable
 from contextlib import AsyncExitStack, asynccontextmanager, suppress
 from copy import replace
 from pathlib import Path
-from typing import TYPE_CHECKING
 
 from etcdpilot.hosts.concurrency import cancel_all
 from etcdpilot.model.advice import Command, Remedy
@@ -15,6 +14,7 @@ from etcdpilot.model.errors import Busy, EtcdpilotError, NotInCharge, Outdated
 from etcdpilot.model.knowledge import Absent, Known, Unknown
 from etcdpilot.model.next_step import RESTORES
 from etcdpilot.model.sentences import listed
+from etcdpilot.model.spec.cluster import ClusterSpec, FileText
 from etcdpilot.model.state.generations import (
     CLUSTER_ID,
     AppliedFile,
@@ -23,13 +23,10 @@ from etcdpilot.model.state.generations import (
     SettingChange,
 )
 from etcdpilot.observing.host_generations import HostGenerations, read_generations
+from etcdpilot.state.directory import StateFolder
 from etcdpilot.state.generation_records import digests_of_parts, has_had
 from etcdpilot.state.records import FORMER, GENERATION
-
-if TYPE_CHECKING:
-    from etcdpilot.model.spec.cluster import ClusterSpec, FileText
-    from etcdpilot.state.directory import StateFolder
-    from etcdpilot.workflows.context.cluster_context import ClusterContext
+from etcdpilot.workflows.context.cluster_context import ClusterContext, open_cluster
 
 REVERT = "revert"  # if waived, the cluster file may take back changes that this clone has not had
 HINT_SECONDS = 5.0  # with the login, if only the explanation of an error depends on it
@@ -237,8 +234,6 @@ async def outdated_first(
     This wraps what comes before the regular check, such as taking the lock. There, an outdated copy
     is the likely cause of an error, whose own advice would mislead.
     """
-    from etcdpilot.workflows.context.cluster_context import open_cluster
-
     try:
         yield
     except Busy, NotInCharge, Outdated:

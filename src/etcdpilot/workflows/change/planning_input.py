@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import secrets
 from copy import replace
 from typing import TYPE_CHECKING
 
@@ -14,13 +15,18 @@ from etcdpilot.model.spec.revocations import EMPTY_LIST
 from etcdpilot.model.state.membership import MemberState
 from etcdpilot.model.state.recorded_state import RecordedState
 from etcdpilot.model.state.restore_record import token_hash
+from etcdpilot.observing.members.cluster_observation import observe
 from etcdpilot.observing.recorded_state import open_connection, remember, remember_identity
+from etcdpilot.platforms.member_files import all_files, last_certificates
+from etcdpilot.rendering.certificate_files import with_lists_to_read
+from etcdpilot.rendering.schedule import kept_schedules
 from etcdpilot.state.directory import StateFolder
 from etcdpilot.state.passphrases import has_ca_passphrase
 from etcdpilot.state.records import IDENTITY, OPEN_WATCHES, REVOKED, Identity
 from etcdpilot.state.schedules import members_were_asked
 from etcdpilot.state.user_passwords import unusable_passwords
 from etcdpilot.workflows.change.lost_hosts import notice_returns
+from etcdpilot.workflows.change.revocation_records import note_seen_certificates, with_whole_list
 from etcdpilot.workflows.context.cluster_context import ClusterContext, new_identity
 
 if TYPE_CHECKING:
@@ -47,12 +53,6 @@ async def look(context: ClusterContext, recorded: RecordedState | None = None) -
     Each host is asked for the files that its member should have, and for those of its backup
     timer. Without `recorded`, only the cluster's identity is loaded.
     """
-    from etcdpilot.observing.members.cluster_observation import observe
-    from etcdpilot.platforms.member_files import all_files, last_certificates
-    from etcdpilot.rendering.certificate_files import with_lists_to_read
-    from etcdpilot.rendering.schedule import kept_schedules
-    from etcdpilot.workflows.change.revocation_records import with_whole_list
-
     recorded = recorded or remember_identity(context.identity)
     files = all_files(context.wanted, recorded)
     if shared := context.terms.shared_look:
@@ -119,8 +119,6 @@ async def look_at_whole_cluster(context: ClusterContext) -> PlanningInput:
 
     The token of a new cluster and the IDs of new members are kept in memory, until the user agrees.
     """
-    from etcdpilot.workflows.change.revocation_records import note_seen_certificates
-
     inputs = await look_with_consumers(context, record_identity(context))
     note_seen_certificates(context.state, inputs)
     forget_ended_watches(context, inputs)
@@ -167,8 +165,6 @@ def record_identity(context: ClusterContext) -> RecordedState:
 
     A new identity is kept in memory, and written before the first step.
     """
-    import secrets
-
     wanted = context.wanted
     stored = context.known_identity
     if stored is None:
@@ -224,8 +220,6 @@ def is_outside(state: StateFolder, authority: str) -> bool:
 
 def record_member_ids(context: ClusterContext, inputs: PlanningInput) -> PlanningInput:
     """Record the IDs of members that joined later, which only the cluster knows."""
-    from etcdpilot.platforms.member_files import all_files
-
     ids = listed_member_ids(inputs)
     if ids == inputs.recorded.member_ids:
         return inputs

@@ -12,6 +12,7 @@ from typing import TYPE_CHECKING
 
 from msgspec import Struct
 
+from etcdpilot.model.etcd.etcd_options import available, option
 from etcdpilot.model.spec.pods import numbered_members
 from etcdpilot.model.state.generations import SettingChange
 
@@ -75,8 +76,6 @@ class PendingEdits(Struct, frozen=True):
         They remove the options that it lacks. If the file names this release, they also say where
         it comes from, and give its options their new names.
         """
-        from etcdpilot.model.etcd.etcd_options import available, option
-
         is_named = self.written.version == release
         if is_named:
             yield from self.matching(r"etcd\.(version|source)\b")

@@ -5,6 +5,7 @@ from __future__ import annotations
 from copy import replace
 from functools import partial
 
+from etcdpilot.diagnosing.members.option_risks import shared_options
 from etcdpilot.drivers.registry import driver_of
 from etcdpilot.model.errors import StalePlanError
 from etcdpilot.model.etcd.comparison import Effort
@@ -88,7 +89,6 @@ async def run_external_stage(stage: Stage) -> ChangeOutcome:
     context = stage.context = without_removed(stage.context)
     status = await final_status(stage, last)
     if status is not None and any(row.state == "added" for row in status.members):
-        from etcdpilot.diagnosing.members.option_risks import shared_options
         from etcdpilot.observing.members.member_evidence import look_at_members
 
         evidence = await look_at_members(context.connection, effort=Effort.NONE)

@@ -7,29 +7,26 @@ rule for joins, which the promotion applies again.
 from __future__ import annotations
 
 from copy import replace
-from typing import TYPE_CHECKING
 
 from etcdpilot.diagnosing.database.data_rules import choosing_a_side
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.code_names import DIFFERENT_DATA
+from etcdpilot.model.consent import Consent
+from etcdpilot.model.etcd.comparison import Difference, Digests
 from etcdpilot.model.knowledge import Known
 from etcdpilot.model.member_refs import plain_name
 from etcdpilot.model.next_step import Topic
 from etcdpilot.model.plans.agreement import ComparedVoters, Voters, own_failures, unread_refusal
 from etcdpilot.model.plans.plans import Plan, Refusal
+from etcdpilot.model.reports.evidence import ClusterEvidence
 from etcdpilot.model.reports.histories import differences_in
 from etcdpilot.model.sentences import listed
 from etcdpilot.model.steps.member_steps import MoveLeader
 from etcdpilot.observing.members.voter_keys import ask_members
+from etcdpilot.planning.checks.copies import AffectedMembers
 from etcdpilot.planning.checks.general_checks import preceded_by
 from etcdpilot.workflows.change.late_comparison import promoted_by
-
-if TYPE_CHECKING:
-    from etcdpilot.model.consent import Consent
-    from etcdpilot.model.etcd.comparison import Difference, Digests
-    from etcdpilot.model.reports.evidence import ClusterEvidence
-    from etcdpilot.planning.checks.copies import AffectedMembers
-    from etcdpilot.workflows.context.cluster_context import ClusterContext
+from etcdpilot.workflows.context.cluster_context import ClusterContext
 
 
 async def with_voters_agreeing(

@@ -10,20 +10,18 @@ from __future__ import annotations
 from collections.abc import AsyncIterator, Sequence
 from contextlib import asynccontextmanager, suppress
 from copy import replace
-from typing import TYPE_CHECKING
 
 from etcdpilot.model.errors import EtcdpilotError
+from etcdpilot.model.reports.undo_events import with_found_places
 from etcdpilot.model.reports.way_back import by_repair, by_restore, sides_to_go_back_to
+from etcdpilot.model.state.restore_record import GivenUpCopy
 from etcdpilot.observing.keys.kubernetes_keys import serves_kubernetes
 from etcdpilot.state.given_up import close_given_up, note_given_up
 from etcdpilot.state.records import GIVEN_UP
 from etcdpilot.state.restores import begun
 from etcdpilot.workflows.change.interface import Dialog, Stage
 from etcdpilot.workflows.change.lost_hosts import left_out
-
-if TYPE_CHECKING:
-    from etcdpilot.model.state.restore_record import GivenUpCopy
-    from etcdpilot.workflows.context.cluster_context import LockedContext
+from etcdpilot.workflows.context.cluster_context import LockedContext
 
 
 async def record_given_up(context: LockedContext, given_up: Sequence[GivenUpCopy]) -> None:
@@ -63,7 +61,6 @@ async def ending_with_way_back(stage: Stage) -> AsyncIterator[None]:
 
 async def find_unrecorded_places(context: LockedContext) -> None:
     """Find and record where given-up data lies, if a command was killed right after its rename."""
-    from etcdpilot.model.reports.undo_events import with_found_places
     from etcdpilot.workflows.context.kept_copies import kept_copies
 
     given_up = context.state.read(GIVEN_UP)

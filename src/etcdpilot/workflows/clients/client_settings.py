@@ -3,27 +3,34 @@
 from __future__ import annotations
 
 from copy import replace
-from typing import TYPE_CHECKING
 
 from etcdpilot.model.advice import Advice, Command, Remedy
 from etcdpilot.model.errors import SpecError
+from etcdpilot.model.spec.cluster import ClusterSpec
 from etcdpilot.model.spec.consumers import (
     CA,
     CERTIFICATE,
+    DEFAULTS,
     KEY,
     PASSWORD,
     Program,
     usual_secret_name,
 )
 from etcdpilot.model.spec.users import ROOT, Login
-from etcdpilot.rendering.consumer_connections import WITH_CHART, ConsumerAccess, helm_values
+from etcdpilot.rendering.certificate_files import server_certificate
+from etcdpilot.rendering.consumer_connections import (
+    WITH_CHART,
+    ConsumerAccess,
+    common_server_name,
+    has_only_names,
+    helm_values,
+)
+from etcdpilot.rendering.consumer_files import default_paths
 from etcdpilot.state.directory import StateFolder
+from etcdpilot.state.issued_certificates import issued_clients
 from etcdpilot.state.records import PASSWORDS
 from etcdpilot.state.user_passwords import password_of
 from etcdpilot.workflows.context.cluster import Cluster
-
-if TYPE_CHECKING:
-    from etcdpilot.model.spec.cluster import ClusterSpec
 
 
 def urls_for_clients(wanted: ClusterSpec) -> tuple[str, ...]:
@@ -45,10 +52,6 @@ def with_login(chosen: Cluster, program: Program, access: ConsumerAccess) -> Con
 
 def with_server_name(chosen: Cluster, program: Program, access: ConsumerAccess) -> ConsumerAccess:
     """For APISIX. The cluster file tells the names only of certificates that etcdpilot issues."""
-    from etcdpilot.model.spec.consumers import Program
-    from etcdpilot.rendering.certificate_files import server_certificate
-    from etcdpilot.rendering.consumer_connections import common_server_name, has_only_names
-
     wanted = chosen.wanted
     if (
         program is not Program.APISIX
@@ -64,10 +67,6 @@ def find_certificate(
     chosen: Cluster, program: Program
 ) -> tuple[tuple[str, ...], tuple[Advice, ...]]:
     """The paths of CA, certificate and key of a program, and what must be done to have them."""
-    from etcdpilot.model.spec.consumers import DEFAULTS
-    from etcdpilot.rendering.consumer_files import default_paths
-    from etcdpilot.state.issued_certificates import issued_clients
-
     name = program.value
     for consumer in chosen.wanted.consumers:
         if consumer.program is program and consumer.secret is not None:

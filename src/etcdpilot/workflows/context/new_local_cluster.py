@@ -4,16 +4,17 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 from pathlib import Path
-from typing import TYPE_CHECKING
 
-from etcdpilot.clusterfile.local_cluster_file import begin, find_binary, find_ports
+from etcdpilot.clusterfile.local_cluster_file import (
+    LocalClusterOptions,
+    begin,
+    find_binary,
+    find_ports,
+)
 from etcdpilot.clusterfile.write import LocalMember, local_file
 from etcdpilot.model.advice import Advice, Command, Remedy
 from etcdpilot.model.etcd.releases import NEWEST, is_suitable
-
-if TYPE_CHECKING:
-    from etcdpilot.clusterfile.local_cluster_file import LocalClusterOptions
-    from etcdpilot.releases.local_binaries import LocalBinary
+from etcdpilot.releases.local_binaries import LocalBinary
 
 
 def begin_local(

@@ -18,6 +18,7 @@ from etcdpilot.model.errors import Refused, SpecError, StalePlanError
 from etcdpilot.model.spec.cluster import ClusterSpec
 from etcdpilot.model.spec.pods import GROUP
 from etcdpilot.model.spec.resources import PAUSED, VERSION, ResourceName
+from etcdpilot.rendering.pods import pods_of
 from etcdpilot.state.directory import state_home
 from etcdpilot.workflows.context import cluster_file
 from etcdpilot.workflows.context.cluster import Cluster
@@ -139,7 +140,6 @@ async def require_consent_of_resource(wanted: ClusterSpec, command: str, *, edit
 async def running_file(wanted: ClusterSpec) -> str | None:
     """Return the cluster file of the spec that a resource's members last got, if that is known."""
     from etcdpilot.clusterfile.resource import file_text, revision_of
-    from etcdpilot.rendering.pods import pods_of
 
     pods = pods_of(wanted)
     name = ResourceName(pods.namespace, wanted.name, pods.context)

@@ -14,7 +14,7 @@ from dataclasses import dataclass, field
 from datetime import datetime
 from pathlib import Path
 from tempfile import TemporaryDirectory
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from msgspec import Struct
 
@@ -30,6 +30,7 @@ from etcdpilot.model.reports.given_up import as_sides
 from etcdpilot.model.reports.kept_copies import kept_name
 from etcdpilot.model.reports.way_back import best_of_each_side
 from etcdpilot.model.sentences import listed
+from etcdpilot.model.spec.cluster import ClusterSpec
 from etcdpilot.model.spec.pods import DATA_LABEL, ClaimState
 from etcdpilot.model.state.operations import OpenOperation, OperationKind
 from etcdpilot.model.state.restore_record import Former, GivenUpCopy, token_hash
@@ -61,9 +62,6 @@ from etcdpilot.workflows.context.cluster_context import ClusterContext, LockedCo
 from etcdpilot.workflows.context.cluster_file import read_file
 from etcdpilot.workflows.context.destroyed_clusters import ARCHIVE
 from etcdpilot.workflows.context.machines import left_machines
-
-if TYPE_CHECKING:
-    from etcdpilot.model.spec.cluster import ClusterSpec
 
 
 class Destroyed(Struct, frozen=True):

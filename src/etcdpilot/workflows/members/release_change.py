@@ -10,6 +10,7 @@ from copy import replace
 from pathlib import Path
 from typing import TYPE_CHECKING
 
+from etcdpilot.applying.v2_data import v2_data_of
 from etcdpilot.backups.export_lines import Pair, read_line
 from etcdpilot.clusterfile.edit import remove_option, set_option, set_source_directory, set_version
 from etcdpilot.files.user_files import opened, read_lines
@@ -322,8 +323,6 @@ async def turn_off(file: CurrentFile) -> str:
 
 
 async def forget_entries(context: ClusterContext) -> Plan:
-    from etcdpilot.applying.v2_data import v2_data_of
-
     inputs = await look(context, record_identity(context))
     names = []
     for name in sorted(context.wanted.names):

@@ -21,6 +21,7 @@ from etcdpilot.model.errors import Refused, SpecError
 from etcdpilot.model.spec.cluster import ClusterSpec
 from etcdpilot.model.state.generations import AppliedFile
 from etcdpilot.model.state.restore_record import Former, token_hash
+from etcdpilot.planning.checks.outdated import differences, in_force, is_tunable
 from etcdpilot.state.directory import StateFolder
 from etcdpilot.state.records import (
     ABOUT_HOSTS,
@@ -32,6 +33,7 @@ from etcdpilot.state.records import (
 )
 from etcdpilot.state.sealed_copy import PrivateKeys, is_signed_copy, open_copy
 from etcdpilot.state.store import RecordsInMemory
+from etcdpilot.workflows.change.restore_edits import OF_SITE
 from etcdpilot.workflows.change.state_in_backups import read_copy
 from etcdpilot.workflows.context.store_survey import chains_without_state
 
@@ -238,9 +240,7 @@ def at_site(applied: AppliedFile, site: ClusterSpec) -> AppliedFile | None:
     Its other edits stay pending. The history is dropped, so that no file counts as outdated.
     """
     from etcdpilot.clusterfile.written_settings import settings_of
-    from etcdpilot.planning.checks.outdated import differences, in_force, is_tunable
     from etcdpilot.planning.repair.goal import with_values
-    from etcdpilot.workflows.change.restore_edits import OF_SITE
 
     if site.file is None:
         return None
