@@ -1,7 +1,5 @@
 """What signs for a CA: its key in the state, perhaps with a passphrase, or an outside signer."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from copy import replace
 from datetime import UTC, datetime, timedelta

@@ -1,8 +1,6 @@
 """Creates authorities, and issues the certificates that are written to hosts. CA keys never leave
 the state directory."""
 
-from __future__ import annotations
-
 import asyncio
 import hashlib
 from collections.abc import Iterable

@@ -1,7 +1,5 @@
 """Changes the objects of a chart that `migrate` takes over. Each step can be repeated."""
 
-from __future__ import annotations
-
 import ipaddress
 from collections.abc import Awaitable, Callable
 

@@ -1,7 +1,5 @@
 """Issues client certificates, and records them without their keys."""
 
-from __future__ import annotations
-
 import asyncio
 import errno
 import socket

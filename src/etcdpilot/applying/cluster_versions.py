@@ -1,7 +1,5 @@
 """Asks members for the cluster version, which only their page `/version` tells."""
 
-from __future__ import annotations
-
 import json
 from typing import TYPE_CHECKING
 

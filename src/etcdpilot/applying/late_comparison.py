@@ -6,8 +6,6 @@ question, or an earlier plan has added the learner, nobody knows whom it has cop
 keys are compared with those of the voters.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager

@@ -3,8 +3,6 @@
 After an unknown result, it checks the list before it tries again.
 """
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable
 from contextlib import suppress
 from functools import partial

@@ -1,8 +1,6 @@
 """What must be true before the members change to the next minor release. Source: etcd's upgrade
 guides."""
 
-from __future__ import annotations
-
 import asyncio
 import secrets
 from typing import TYPE_CHECKING

@@ -3,8 +3,6 @@
 `planning/commands/restore.py` says when this is done, and why that is enough.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Collection, Mapping
 from copy import replace

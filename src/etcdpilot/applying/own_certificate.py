@@ -1,7 +1,5 @@
 """Replaces the client certificate of etcdpilot, after a member has accepted the new one."""
 
-from __future__ import annotations
-
 import asyncio
 from typing import TYPE_CHECKING
 

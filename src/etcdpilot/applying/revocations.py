@@ -1,7 +1,5 @@
 """Gives running members a revocation list that takes access away, and notes members that leave."""
 
-from __future__ import annotations
-
 from etcdpilot.applying.context import StepContext
 from etcdpilot.applying.users import process_mark
 from etcdpilot.hosts.concurrency import gather_all

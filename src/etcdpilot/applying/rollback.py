@@ -4,8 +4,6 @@ The state records them before they are replaced, so the next command can finish 
 certificates and keys are kept in memory.
 """
 
-from __future__ import annotations
-
 import posixpath
 from collections.abc import Iterable
 from contextlib import aclosing, suppress

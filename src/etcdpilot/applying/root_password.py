@@ -1,7 +1,5 @@
 """Gives root the password in the state directory, also if etcdpilot cannot log in."""
 
-from __future__ import annotations
-
 from copy import replace
 from datetime import datetime, timedelta
 from typing import TYPE_CHECKING

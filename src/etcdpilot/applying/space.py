@@ -1,7 +1,5 @@
 """Frees space in the database: compacts, defragments, disarms the alarm, and verifies a write."""
 
-from __future__ import annotations
-
 import asyncio
 import secrets
 from copy import replace

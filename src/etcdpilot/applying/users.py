@@ -3,8 +3,6 @@
 Each step can be repeated: what an interrupted one has already done is left as it is.
 """
 
-from __future__ import annotations
-
 import asyncio
 import secrets
 from collections.abc import Awaitable, Collection

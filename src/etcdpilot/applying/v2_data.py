@@ -1,7 +1,5 @@
 """Looks for data of the v2 API, with which etcd 3.6 does not start, and deletes it."""
 
-from __future__ import annotations
-
 from copy import replace
 from typing import TYPE_CHECKING
 

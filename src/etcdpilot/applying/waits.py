@@ -3,8 +3,6 @@
 Each wait has a condition and a deadline, and shows its reason.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncGenerator
 from contextlib import AsyncExitStack

@@ -5,8 +5,6 @@ here deletes data. Steps that only a platform with a certain ability gets, such 
 binaries or starting timers, are not here: they use the `Host`.
 """
 
-from __future__ import annotations
-
 from abc import ABC, abstractmethod
 from collections.abc import Iterable, Mapping, Sequence
 from contextlib import AbstractAsyncContextManager

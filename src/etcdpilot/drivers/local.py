@@ -1,7 +1,5 @@
 """A member that is a process of this machine, started by a script."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator, Iterable, Mapping
 from contextlib import AbstractAsyncContextManager, asynccontextmanager, suppress
 from copy import replace

@@ -1,8 +1,6 @@
 """Writes a large file while its data arrives: one piece is written to the disk while the next one
 is collected."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 from collections.abc import Callable

@@ -1,7 +1,5 @@
 """The hosts of a cluster. Each is connected when it is first needed."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable, Callable, Collection
 from functools import partial

@@ -5,8 +5,6 @@ of another process. Processes of other users are ignored, because they could pre
 and etcdpilot would later run their program.
 """
 
-from __future__ import annotations
-
 import os
 import re
 import subprocess

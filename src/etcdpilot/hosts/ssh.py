@@ -1,7 +1,5 @@
 """A host over SSH. Everything is done by shell scripts, without an agent on the host."""
 
-from __future__ import annotations
-
 import asyncio
 import socket
 from collections.abc import Callable, Sequence

@@ -1,8 +1,6 @@
 """The event loop that has all connections to Kubernetes. Commands start several loops in a row, and
 some callers have none, so connections and forwarded ports cannot live in theirs."""
 
-from __future__ import annotations
-
 import asyncio
 import threading
 from collections.abc import AsyncGenerator, Coroutine

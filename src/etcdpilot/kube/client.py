@@ -1,7 +1,5 @@
 """What etcdpilot asks of an API server of Kubernetes."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 from collections.abc import (

@@ -1,7 +1,5 @@
 """Reads parts of Kubernetes' objects that have rules of their own."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from datetime import datetime
 from typing import Any

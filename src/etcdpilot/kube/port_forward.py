@@ -4,8 +4,6 @@ Each connection has a forward of its own, to whichever pod has the name at that 
 to be repaired after a pod has restarted.
 """
 
-from __future__ import annotations
-
 import asyncio
 import errno
 import re

@@ -1,7 +1,5 @@
 """HTTP to the API server: TLS, proxy and login, and the cause of each failure as our own error."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import os

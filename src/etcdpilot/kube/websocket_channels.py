@@ -1,7 +1,5 @@
 """Kubernetes' streams over a WebSocket: the first byte of each message is its channel."""
 
-from __future__ import annotations
-
 import asyncio
 import base64
 import os

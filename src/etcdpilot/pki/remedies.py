@@ -1,7 +1,5 @@
 """What to do about a certificate. It depends on who issues it."""
 
-from __future__ import annotations
-
 from enum import Enum
 
 from etcdpilot.model.advice import Advice, Command, Remedy

@@ -1,8 +1,6 @@
 """Gets etcd from an archive like those of its releases, and verifies the SHA-256 before using
 it."""
 
-from __future__ import annotations
-
 import hashlib
 import lzma
 import re

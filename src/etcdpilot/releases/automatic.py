@@ -4,8 +4,6 @@ A release that can lose data is never chosen, with one exception: the etcd-distr
 cluster on this machine could not be started otherwise.
 """
 
-from __future__ import annotations
-
 import os
 import shutil
 import subprocess

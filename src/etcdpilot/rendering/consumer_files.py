@@ -1,8 +1,6 @@
 """The files of a program that uses the cluster: its certificate, its key, and the authorities that
 it trusts."""
 
-from __future__ import annotations
-
 import hashlib
 import posixpath
 from collections.abc import Iterable, Sequence

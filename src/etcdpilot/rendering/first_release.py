@@ -3,8 +3,6 @@
 Its clusters keep these things, so that an upgrade of etcdpilot restarts no member.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection
 from copy import replace
 

@@ -1,7 +1,5 @@
 """Temporary pods that use the volume of a member. None is ever ready, so no Service sends to it."""
 
-from __future__ import annotations
-
 from base64 import b64encode
 from collections.abc import Collection, Mapping
 

@@ -3,8 +3,6 @@
 The file is a JSON object of names and contents, encrypted with age and a passphrase.
 """
 
-from __future__ import annotations
-
 import base64
 import hashlib
 import json

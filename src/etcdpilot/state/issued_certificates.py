@@ -1,8 +1,6 @@
 """Records which client certificates and serial numbers were issued, to know who is affected by a
 new authority or a revocation."""
 
-from __future__ import annotations
-
 import os
 from collections.abc import Iterable, Mapping
 from copy import replace

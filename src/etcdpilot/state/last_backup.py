@@ -1,7 +1,5 @@
 """Records the newest verified backup and known damage, so that `status` need not ask the store."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Mapping, Sequence
 from contextlib import suppress
 from copy import replace

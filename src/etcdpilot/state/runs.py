@@ -5,8 +5,6 @@ while the command runs. The kernel removes the lock when the process ends, so ot
 a change is in progress or was interrupted.
 """
 
-from __future__ import annotations
-
 import json
 import os
 import re

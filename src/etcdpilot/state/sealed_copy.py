@@ -8,8 +8,6 @@ keys in base64, use HPKE (RFC 9180). The first line of such a copy names the for
 generation of the machine that made it. It is authenticated.
 """
 
-from __future__ import annotations
-
 import base64
 import json
 import os

@@ -7,8 +7,6 @@ one. Notes change the tag too, but not the version.
 Without the lock, a command goes on with the last copy on this machine if the store cannot be used.
 """
 
-from __future__ import annotations
-
 import os
 import secrets
 import shutil

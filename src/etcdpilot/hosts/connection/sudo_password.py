@@ -5,8 +5,6 @@ further host gets it. For a file, a mark in the cache says so to later commands,
 runs of a timer, until the file changes.
 """
 
-from __future__ import annotations
-
 import asyncio
 import getpass
 import hashlib

@@ -4,8 +4,6 @@ Each program has its own channel: sshd acknowledges every 2 MB, so that with a r
 one channel transfers at most 40 MB/s.
 """
 
-from __future__ import annotations
-
 import functools
 import struct
 import threading

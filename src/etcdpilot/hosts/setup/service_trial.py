@@ -1,7 +1,5 @@
 """Tries the access of a service to its files, with its real user and sandbox, before it starts."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from typing import TYPE_CHECKING
 

@@ -1,8 +1,6 @@
 """Checks that the operating system of a host has what a member needs, and tries new services before
 members stop together."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Collection, Iterable, Iterator
 
 from etcdpilot.model.advice import Command, Remedy

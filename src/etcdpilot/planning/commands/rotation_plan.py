@@ -7,8 +7,6 @@ phase needs no restart. It ends with a backup, whose manifest tells a later rest
 of an older copy of the state were replaced.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator
 from copy import replace
 from datetime import datetime, timedelta

@@ -4,8 +4,6 @@ No listed program loses access in between: users and roles exist before a progra
 login, old ones are removed after that, and authentication is enabled last.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator, Sequence
 
 from etcdpilot.model.advice import Advice, Command, Remedy

@@ -1,7 +1,5 @@
 """Forgets a restore that has stopped nothing, and removes the files that it has unpacked."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager, suppress

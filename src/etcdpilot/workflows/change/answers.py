@@ -3,8 +3,6 @@
 Changes and pages that poll need no more than this. `workflows/doctor/probes.py` goes on from here.
 """
 
-from __future__ import annotations
-
 import asyncio
 from copy import replace
 from typing import TYPE_CHECKING

@@ -1,7 +1,5 @@
 """Says where the files of somebody else's member are, and checks a member's host quickly."""
 
-from __future__ import annotations
-
 import asyncio
 from copy import replace
 from typing import TYPE_CHECKING

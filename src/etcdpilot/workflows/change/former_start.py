@@ -4,8 +4,6 @@ Stopped members start together, so a wrong setting would reach them all, and not
 back. With a quorum, they get it one at a time.
 """
 
-from __future__ import annotations
-
 from copy import replace
 
 from etcdpilot.clusterfile.written_settings import settings_of

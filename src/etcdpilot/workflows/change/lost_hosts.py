@@ -9,8 +9,6 @@ it from standing in for a consent that nobody gave:
    come back unseen, and acknowledged writes that only it and other silent members have.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Collection, Iterable
 from contextlib import suppress

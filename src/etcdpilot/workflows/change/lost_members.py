@@ -3,8 +3,6 @@
 If only this machine cannot reach them, a recovery would start a second cluster beside theirs.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Collection
 from contextlib import suppress

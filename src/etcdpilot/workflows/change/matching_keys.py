@@ -5,8 +5,6 @@ so their keys still match for as long as none of them restarts. A restart is whe
 a write, or get other files. Whether each member has the newest revision is asked for every plan.
 """
 
-from __future__ import annotations
-
 from copy import replace
 from datetime import datetime, timedelta
 from typing import TYPE_CHECKING

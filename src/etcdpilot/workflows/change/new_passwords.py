@@ -1,7 +1,5 @@
 """Implements `apply --new-password`, the only way to give an existing user a random password."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from copy import replace
 from typing import TYPE_CHECKING

@@ -1,8 +1,6 @@
 """Refuses commands that an open operation does not allow, and keeps the record of those operations
 that have no steps of their own."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from copy import replace
 from typing import TYPE_CHECKING

@@ -1,7 +1,5 @@
 """Joins observing, planning and applying into the operations that other workflows use."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncGenerator, Awaitable, Callable
 from copy import replace
 from functools import partial

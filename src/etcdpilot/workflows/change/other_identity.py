@@ -4,8 +4,6 @@ Most often another machine has restored the cluster. So no command may call them
 before the generation on the hosts has ruled that out.
 """
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 from typing import TYPE_CHECKING

@@ -1,7 +1,5 @@
 """Finds out whether the state or the cluster file of this machine is outdated. Changes nothing."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator, Awaitable
 from contextlib import AsyncExitStack, asynccontextmanager, suppress

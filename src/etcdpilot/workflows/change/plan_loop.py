@@ -1,7 +1,5 @@
 """Plans, asks and applies, and does so again if the cluster has changed in the meantime."""
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable
 from contextlib import aclosing
 from copy import replace

@@ -1,7 +1,5 @@
 """Collects the input of a plan: what is recorded, and what hosts and members answer."""
 
-from __future__ import annotations
-
 import asyncio
 import secrets
 from copy import replace

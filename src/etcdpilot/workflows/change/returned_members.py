@@ -1,7 +1,5 @@
 """Looks for old members on hosts that the cluster file no longer names."""
 
-from __future__ import annotations
-
 import asyncio
 from copy import replace
 from typing import TYPE_CHECKING

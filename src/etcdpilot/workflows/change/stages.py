@@ -1,7 +1,5 @@
 """Runs one stage of a change, and writes the records that belong before and after its steps."""
 
-from __future__ import annotations
-
 from copy import replace
 from functools import partial
 

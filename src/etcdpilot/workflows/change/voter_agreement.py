@@ -4,8 +4,6 @@ This is the part of the gate that rests on a complete comparison. `model/plans/a
 rule for joins, which the promotion applies again.
 """
 
-from __future__ import annotations
-
 from copy import replace
 
 from etcdpilot.diagnosing.database.data_rules import choosing_a_side

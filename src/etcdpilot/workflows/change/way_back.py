@@ -5,8 +5,6 @@ of a restore. The step that renames one adds its place. The record
 stays until a change succeeds, so the run that finishes an interrupted one shows it too.
 """
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator, Sequence
 from contextlib import asynccontextmanager, suppress
 from copy import replace

@@ -1,7 +1,5 @@
 """What a client needs to use the cluster: its certificate, its user and its password."""
 
-from __future__ import annotations
-
 from copy import replace
 
 from etcdpilot.model.advice import Advice, Command, Remedy

@@ -1,7 +1,5 @@
 """Fills the state directory of an adopted cluster from its hosts, where nothing is changed."""
 
-from __future__ import annotations
-
 import asyncio
 import posixpath
 import secrets

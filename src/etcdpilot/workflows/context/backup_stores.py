@@ -1,7 +1,5 @@
 """Opens the backup stores of a cluster, with its keys and logins."""
 
-from __future__ import annotations
-
 from pathlib import Path
 from typing import TYPE_CHECKING
 

@@ -1,7 +1,5 @@
 """Ends a command with --dry-run where it would make its first change."""
 
-from __future__ import annotations
-
 from contextvars import ContextVar
 from typing import TYPE_CHECKING
 

@@ -1,7 +1,5 @@
 """Finds all files that the cluster file names and this machine lacks, to list them at once."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
 from copy import replace

@@ -1,7 +1,5 @@
 """Writes the cluster file of a new cluster on this machine."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from pathlib import Path
 

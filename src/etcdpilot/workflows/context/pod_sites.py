@@ -1,7 +1,5 @@
 """Says where the kept copies of somebody else's cluster may be, which may run in pods."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 from functools import partial

@@ -1,7 +1,5 @@
 """Frees space in the databases: compaction and defragmentation."""
 
-from __future__ import annotations
-
 from copy import replace
 
 from etcdpilot.applying.space import explain_fullest, with_quotas

@@ -1,8 +1,6 @@
 """Add, remove, replace and move members, by editing the cluster file and applying it. Where
 somebody else manages the hosts, only the member list is changed."""
 
-from __future__ import annotations
-
 import copy
 from functools import partial
 from itertools import chain

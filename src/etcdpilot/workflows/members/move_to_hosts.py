@@ -4,8 +4,6 @@ Each stage edits the cluster file and carries it out, so the same command contin
 interruption.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Awaitable, Callable, Collection, Sequence
 from pathlib import Path

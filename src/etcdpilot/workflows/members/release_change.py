@@ -1,7 +1,5 @@
 """Upgrade or downgrade all members to another release of etcd."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 import re

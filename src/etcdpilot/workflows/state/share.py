@@ -1,7 +1,5 @@
 """`state share`: makes the store and the keys of the state match the cluster file."""
 
-from __future__ import annotations
-
 import hashlib
 import json
 from collections.abc import Callable, Iterator, Mapping

@@ -1,7 +1,5 @@
 """Takes over the management of a cluster on another machine."""
 
-from __future__ import annotations
-
 import asyncio
 import secrets
 import socket
