@@ -6,8 +6,8 @@ from typing import Any
 from etcdpilot.applying.context import StepContext
 from etcdpilot.etcd.api.txn import Delete, If, Put
 from etcdpilot.model.errors import ClusterFailed
+from etcdpilot.model.json_values import parse_object
 from etcdpilot.model.state.owed_restarts import PatroniKeys
-from etcdpilot.observing.installed.patroni_nodes import parse_object
 
 # They say who is, or may become, the primary. The new leader writes those that it needs again.
 OF_LEADERSHIP = ("leader", "sync", "failover", "failsafe")

@@ -17,7 +17,6 @@ from etcdpilot.files.atomic_writes import writing
 from etcdpilot.files.scratch import scratch_folder
 from etcdpilot.kube.interface import KubeUnreachable, PodStream
 from etcdpilot.libs.identifiers import cluster_id, member_id
-from etcdpilot.libs.snapshot.continuation import write_raised
 from etcdpilot.libs.varint import varint
 from etcdpilot.model.etcd.versions import Version
 from etcdpilot.model.reports.progress import metering
@@ -41,6 +40,8 @@ async def for_etcds_tool(new: NewMemberData) -> AsyncIterator[NewMemberData]:
     if not new.bump or can_bump(new.release):
         yield new
         return
+    from etcdpilot.libs.snapshot.continuation import write_raised  # `status` does not need it
+
     with scratch_folder() as folder:
         revision = new.source.revision_after(new.bump)
         with writing(raised := folder / "raised.db"):

@@ -6,6 +6,7 @@ A field with a default may be missing, and unknown fields are ignored.
 """
 
 import json
+from contextlib import suppress
 from datetime import datetime, timedelta
 from functools import partial
 from typing import Annotated, Any
@@ -75,3 +76,12 @@ def own_type_from_json(kind: type, document: object) -> object:
     if kind is MemberName:
         return read_member(convert(document, str))
     return document if isinstance(document, str) else convert(document, StoredRemedy).remedy
+
+
+def parse_object(text: str | bytes) -> dict[str, Any]:
+    """Parse a JSON object. It is empty if the text is damaged, or has another kind of value."""
+    with suppress(ValueError):
+        answer = json.loads(text)
+        if isinstance(answer, dict):
+            return answer
+    return {}

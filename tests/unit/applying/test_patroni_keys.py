@@ -3,7 +3,7 @@
 import pytest
 
 from etcdpilot.applying.patroni_keys import is_paused
-from etcdpilot.observing.installed.patroni_nodes import parse_object
+from etcdpilot.model.json_values import parse_object
 
 
 @pytest.mark.parametrize(

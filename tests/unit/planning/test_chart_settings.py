@@ -7,6 +7,7 @@ from types import SimpleNamespace
 import pytest
 
 from etcdpilot.applying import chart_migration
+from etcdpilot.hosts.cluster_hosts import hosts_of
 from etcdpilot.kube.interface import KubeForbidden
 from etcdpilot.model.errors import HostFailed
 from etcdpilot.model.state.old_chart import KEEP_NAMES
@@ -156,7 +157,7 @@ async def test_without_aliases_the_move_stops_until_the_names_are_given_up(
 ):
     kube, wanted = WithoutAliases(complaint), halfway(tmp_path).wanted
     monkeypatch.setattr(chart_migration, "kube_of", lambda _: kube)
-    hosts = SimpleNamespace(before_change=None)
+    hosts = hosts_of(wanted)
     context = SimpleNamespace(wanted=wanted, clock=ManualClock(), show_wait=print, hosts=hosts)
     with pytest.raises(HostFailed) as failed:
         await chart_migration.ChartChanges(context).carry_out(TryAlias("etcd"))

@@ -5,13 +5,11 @@ is stopped. So PostgreSQL's control file is read too.
 """
 
 import asyncio
-import json
 from collections.abc import Collection, Sequence
-from contextlib import suppress
-from typing import Any
 
 from etcdpilot.hosts.consumer_host import open_consumer
 from etcdpilot.model.errors import EtcdpilotError
+from etcdpilot.model.json_values import parse_object
 from etcdpilot.model.spec.consumers import ConsumerSpec
 from etcdpilot.model.state.owed_restarts import PatroniCluster, PatroniNode, UnreadHost
 from etcdpilot.rendering.consumer_settings import at, patroni_identity
@@ -109,15 +107,6 @@ def parse_node(consumer: ConsumerSpec, settings: str, printed: str) -> PatroniNo
         has_replicas=bool(answer.get("replication")),
         system_id=str(system_id or ""),
     )
-
-
-def parse_object(text: str | bytes) -> dict[str, Any]:
-    """Parse an answer or the dynamic configuration. As for Patroni, a damaged one is empty."""
-    with suppress(ValueError):
-        answer = json.loads(text)
-        if isinstance(answer, dict):
-            return answer
-    return {}
 
 
 def parse_lsn(text: str) -> int:

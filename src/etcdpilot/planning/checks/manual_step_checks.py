@@ -15,7 +15,7 @@ def with_judged_advice(plan: Plan, inputs: PlanningInput) -> Plan:
     A remedy is judged for the cluster as it is now, and a warning for the cluster after the plan.
     """
     now = cluster_of(inputs)
-    then = replace(now, members=plan.steps[-1].leaves) if plan.steps else now
+    then = replace(now, members=plan.end) if plan.steps else now
     return replace(
         plan,
         refusals=tuple(

@@ -154,10 +154,10 @@ def rescue_steps(inputs: PlanningInput, *, new_authority: bool) -> Iterator[Step
         yield StartMembers(silent)
     if begins or under_way:
         yield AdvanceCaRotation(names, RotationPhase.DONE)
-    if observed.membership.quorum.holds:  # otherwise programs could not work again yet
+    if inputs.has_quorum:  # otherwise programs could not work again yet
         yield from updates_due(inputs)
     # A store that fails must not hold up the consumers, which may need a further stage.
-    if (begins or under_way) and (observed.membership.quorum.holds or not wanted.consumers):
+    if (begins or under_way) and (inputs.has_quorum or not wanted.consumers):
         yield FINAL_BACKUP
 
 

@@ -149,8 +149,7 @@ def first_lists_warning(inputs: PlanningInput) -> str:
 
 def unfinished_refusals(inputs: PlanningInput, first_lists: Plan) -> Iterator[Refusal]:
     """Refuse if the plan for the `first_lists` would also change the members or their release."""
-    steps = first_lists.bare_steps
-    titles = [step.title for step in steps if Trait.RESHAPES in step.traits]
+    titles = [step.title for step in first_lists.bare_steps if Trait.RESHAPES in step.traits]
     if titles:
         yield Refusal(
             f"Another change of {inputs.wanted.name} is not finished.",

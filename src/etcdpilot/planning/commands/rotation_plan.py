@@ -346,7 +346,8 @@ def rotation_plan(
     if signs_new(recorded):
         steps = (*steps, *renewals(renewable, inputs))  # the rest of this phase
     steps = (*steps, *later_phases(inputs, steps, until, renewable))
-    found = planned(inputs, steps)
+    found = plan_of(inputs, steps)
+    found = found.with_warnings(*words_for_clients(found))
     found = found.with_refusals(*unreachable_consumers(inputs), *stranded_consumers(inputs))
     if allow_client_lockout or not old or not drops_old_authority(found):
         return found
@@ -435,10 +436,7 @@ def later_phases(
 
 
 def drops_old_authority(plan: Plan) -> bool:
-    steps = plan.bare_steps
-    return any(
-        isinstance(step, AdvanceCaRotation) and step.to is RotationPhase.RETIRING for step in steps
-    )
+    return any(step.to is RotationPhase.RETIRING for step in plan.steps_of(AdvanceCaRotation))
 
 
 def clients_of_old_authority(
@@ -493,11 +491,6 @@ def files_of_kind(inputs: PlanningInput, name: str, *kinds: type) -> tuple[FileS
 
 
 # ---- the plan ----
-
-
-def planned(inputs: PlanningInput, steps: tuple[Step, ...]) -> Plan:
-    found = plan_of(inputs, steps)
-    return found.with_warnings(*words_for_clients(found))
 
 
 def words_for_clients(found: Plan) -> Iterator[Advice]:

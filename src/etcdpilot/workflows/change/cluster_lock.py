@@ -5,6 +5,7 @@ import sys
 from collections.abc import AsyncIterator
 from contextlib import AbstractAsyncContextManager, asynccontextmanager, nullcontext, suppress
 from copy import replace
+from typing import TYPE_CHECKING
 
 from etcdpilot.applying.host_lock import DESTROY, RECOVER, HeldLock, interrupted, locked_hosts
 from etcdpilot.hosts.lock_on_host import HostLock
@@ -14,7 +15,6 @@ from etcdpilot.model.reports.survivors import RECOVERIES
 from etcdpilot.model.spec.abilities import LockPlace
 from etcdpilot.model.state.locks import Progress
 from etcdpilot.state.directory import LockedState, state_home
-from etcdpilot.state.lease import ClusterLease
 from etcdpilot.state.lock import locked, owner_line
 from etcdpilot.state.records import CONTROLLER
 from etcdpilot.state.restores import begun
@@ -24,6 +24,9 @@ from etcdpilot.workflows.context.cluster_context import (
     journal_of,
     with_lock,
 )
+
+if TYPE_CHECKING:
+    from etcdpilot.state.lease import ClusterLease
 
 
 def tell_on_stderr(text: str) -> None:

@@ -498,7 +498,8 @@ def test_members_that_a_chart_needs_are_not_destroyed(listed, states, removals):
         member(0), member(1), former=(member(2), member(3, name="old-db-0")), pods=pods
     )
     entries = {name: SimpleNamespace(id=0xA) for name in listed}
-    state = SimpleNamespace(wanted=wanted, entries=entries, observed=inputs(states=states).observed)
+    has_quorum = inputs(states=states).has_quorum
+    state = SimpleNamespace(wanted=wanted, entries=entries, has_quorum=has_quorum)
     advice = "".join(str(each.remedy) for each in old_chart.takeover_refusals(state))
     assert re.findall(r"member remove 0*(\w+) --pods ns/db\b", advice) == removals
 
