@@ -3,11 +3,11 @@
 from __future__ import annotations
 
 from types import SimpleNamespace
+from unittest.mock import AsyncMock
 
 import pytest
 
 from etcdpilot.applying import chart_migration
-from etcdpilot.hosts.cluster_hosts import hosts_of
 from etcdpilot.kube.interface import KubeForbidden
 from etcdpilot.model.errors import HostFailed
 from etcdpilot.model.state.old_chart import KEEP_NAMES
@@ -157,7 +157,7 @@ async def test_without_aliases_the_move_stops_until_the_names_are_given_up(
 ):
     kube, wanted = WithoutAliases(complaint), halfway(tmp_path).wanted
     monkeypatch.setattr(chart_migration, "kube_of", lambda _: kube)
-    hosts = hosts_of(wanted)
+    hosts = SimpleNamespace(require_lock=AsyncMock())
     context = SimpleNamespace(wanted=wanted, clock=ManualClock(), show_wait=print, hosts=hosts)
     with pytest.raises(HostFailed) as failed:
         await chart_migration.ChartChanges(context).carry_out(TryAlias("etcd"))
