@@ -104,12 +104,12 @@ def judged(verdict: Verdict, how: KeysCompared, difference: str) -> Verdict:
 async def present_keys(member: CoreClient, path: Path, revision: int) -> str:
     """The first difference; empty if there is none."""
     with BoltFile.open(path) as database:
-        async with key_table(database) as keys:
-            served = served_records(member, revision=revision)
-            async for key, *both in unequal(keys.pages(), served, key_of):
-                stored, live = (each and key_value(each) for each in both)
-                if stored != live:
-                    return differs(key, revision)
+        keys = await key_table(database)
+        served = served_records(member, revision=revision)
+        async for key, *both in unequal(keys.pages(), served, key_of):
+            stored, live = (each and key_value(each) for each in both)
+            if stored != live:
+                return differs(key, revision)
     return ""
 
 

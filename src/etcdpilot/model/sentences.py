@@ -5,6 +5,8 @@ from collections.abc import Iterable
 
 def clean(text: str) -> str:
     """Remove control characters, which could change the terminal."""
+    if text.replace("\n", "").isprintable():
+        return text
     return "".join(
         character if character.isprintable() or character in "\n\t" else "?" for character in text
     )

@@ -1,5 +1,6 @@
 """The keys that are read from a snapshot stream equal those of range reads."""
 
+import json
 import math
 import random
 import runpy
@@ -15,7 +16,7 @@ from etcdpilot import Access, Client, Compacted, Delete, Put
 from etcdpilot.etcd.api import range_pages
 from etcdpilot.etcd.api.snapshot_stream import SnapshotStream
 from etcdpilot.features.keys.queries import tree
-from etcdpilot.features.keys.views import tree_document
+from etcdpilot.features.keys.views import tree_json
 from etcdpilot.libs.snapshot.bbolt import Corrupt
 from etcdpilot.libs.snapshot.records import key_of
 from etcdpilot.model.etcd.comparison import Effort
@@ -130,7 +131,7 @@ async def test_the_tree_is_the_same_both_ways_and_both_show_progress(etcd, snaps
         monkeypatch.setattr(snapshot_keys, "SMALLEST", smallest)
         shown = []
         listener.set(shown.append)
-        trees.append(tree_document(await tree(etcd, b"/bulk", 2), b""))
+        trees.append(json.loads("".join(tree_json(await tree(etcd, b"/bulk", 2), b""))))
         assert shown[0].done and shown[-1] is None
     assert trees[0] == trees[1]
     assert [bool(each.sha256) for each in snapshots] == [True]

@@ -159,8 +159,8 @@ class Recorded:
         chains = self.chains
         async with rebuilt(chains, await locate(chains, moment)) as snapshot:
             with BoltFile.open(snapshot.path) as database:
-                async with sorted_keys(database, b"") as found:
-                    keys = [kv async for page in decoded_pages(found) for kv in page]
+                found = await sorted_keys(database, b"")
+                keys = [kv async for page in decoded_pages(found) for kv in page]
                 return keys, "\n".join(snapshot.notes)
 
     async def write(self, count: int, value: bytes = b"v") -> None:

@@ -6,6 +6,7 @@ import random
 import pytest
 
 from etcdpilot.libs.key_value import KeyValue
+from etcdpilot.libs.snapshot import key_table
 from etcdpilot.libs.snapshot.bbolt import BoltFile
 from etcdpilot.libs.snapshot.events import record_name, record_value
 from etcdpilot.libs.snapshot.snapshot_diff import differences
@@ -14,9 +15,14 @@ from etcdpilot.observing.keys.key_counts import ExtraTime, count_differences
 from etcdpilot.workflows.keys.backup_keys import decoded_pages, sorted_keys
 
 
+@pytest.mark.parametrize("run_bytes", [2000, 1 << 20], ids=["many runs", "one run"])
 @pytest.mark.parametrize("revision", [0, 150])
 @pytest.mark.parametrize("prefix", [b"", b"/1"])
-async def test_the_live_keys_of_a_revision_come_in_the_order_of_bytes(tmp_path, prefix, revision):
+async def test_the_live_keys_of_a_revision_come_in_the_order_of_bytes(
+    tmp_path, prefix, revision, run_bytes, monkeypatch
+):
+    monkeypatch.setattr(key_table, "RUN_BYTES", run_bytes)
+    monkeypatch.setattr(key_table, "PAGE_BYTES", 20_000)
     draw, records, live = random.Random(1), [], {}
     for at in range(2, 300):
         key, is_deletion = b"/%d\xff" % draw.randrange(40), draw.random() < 0.3
@@ -28,9 +34,9 @@ async def test_the_live_keys_of_a_revision_come_in_the_order_of_bytes(tmp_path, 
 
     expected = [live[key] for key in sorted(live) if live[key]]
     with BoltFile.open(tmp_path / "db") as file:
-        async with sorted_keys(file, prefix, revision) as found:
-            assert len(found) == len(expected) > 0
-            assert [kv async for page in decoded_pages(found) for kv in page] == expected
+        found = await sorted_keys(file, prefix, revision)
+        assert len(found) == len(expected) > 0
+        assert [kv async for page in decoded_pages(found) for kv in page] == expected
 
 
 @pytest.mark.parametrize("size", [1, 5000])

@@ -247,5 +247,5 @@ async def records_of(
     """Open a snapshot for as long as `files` is open, and return it with its keys."""
     opened = await files.enter_async_context(snapshot)
     database = files.enter_context(opened_snapshot(opened))
-    keys = await files.enter_async_context(sorted_keys(database, prefix))
+    keys = await sorted_keys(database, prefix)
     return opened, keys.pages()

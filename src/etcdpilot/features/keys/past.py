@@ -124,10 +124,8 @@ async def is_only_recorded(where: KeyCluster, revision: int) -> bool:
 async def keys_then(past: PastState, wanted: KeySelection) -> AsyncIterator[KeyPage]:
     """From etcd if it still has `wanted.revision`. A backup is read at that revision."""
     if offline := await past.outside_etcd(wanted.revision):
-        async with (
-            offline.database() as database,
-            sorted_keys(database, wanted.key, wanted.revision) as keys,
-        ):
+        async with offline.database() as database:
+            keys = await sorted_keys(database, wanted.key, wanted.revision)
             header = Header(0, 0, wanted.revision or read_revisions(database).current, 0)
             yield await page_of(keys, wanted, header)
     else:
@@ -150,8 +148,8 @@ async def records_then(
     async with offline.database() as database:
         if past.backup:
             warn_if_foreign(past.backup, database, (await header_for(client, prefix)).cluster_id)
-        async with sorted_keys(database, prefix, revision) as keys:
-            yield keys.pages(), revision or read_revisions(database).current
+        keys = await sorted_keys(database, prefix, revision)
+        yield keys.pages(), revision or read_revisions(database).current
 
 
 def warn_if_foreign(name: str, database: BoltFile, cluster_id: int) -> None:

@@ -77,11 +77,12 @@ async def differences(
     before: BoltFile, after: BoltFile, *, prefix: bytes = b""
 ) -> AsyncIterator[KeyChange]:
     """Every key that was added, removed, changed or rewritten, in the order of bytes."""
-    async with key_table(before, prefix) as older, key_table(after, prefix) as newer:
-        async for key, *records in unequal(older.pages(), newer.pages(), key_of):
-            old, new = (key_value(each) if each else None for each in records)
-            if kind := _kind(old, new):
-                yield KeyChange(kind, key, _state(old), _state(new))
+    older = await key_table(before, prefix)
+    newer = await key_table(after, prefix)
+    async for key, *records in unequal(older.pages(), newer.pages(), key_of):
+        old, new = (key_value(each) if each else None for each in records)
+        if kind := _kind(old, new):
+            yield KeyChange(kind, key, _state(old), _state(new))
 
 
 def table_differences(before: BoltFile, after: BoltFile) -> TableDifference:

@@ -68,8 +68,6 @@ async def count_differences(
         return Unknown("this user may not read all keys")
     except EtcdpilotError as error:
         return Unknown(error.what.rstrip("."))
-    except ImportError:
-        return Unknown("this Python lacks the module sqlite3")
     except Corrupt as error:
         return Unknown(f"a database is damaged: {error}")
     except OSError as error:
@@ -119,9 +117,9 @@ class SideReader:
     async def _of_snapshot(self, path: Path) -> AsyncGenerator[list[bytes]]:
         with BoltFile.open(path) as database:
             self.revision = read_revisions(database).current
-            async with key_table(database, self.prefix, note=self.extra_time.note) as table:
-                async for page in table.pages():
-                    yield page
+            table = await key_table(database, self.prefix, note=self.extra_time.note)
+            async for page in table.pages():
+                yield page
 
     async def _of_member(self, member: CoreClient) -> AsyncGenerator[list[bytes]]:
         pager = Pager(*key_range(self.prefix, True, b""), whole_size=await size_of(member))

@@ -51,19 +51,19 @@ async def compared(path: Path, client: CoreClient, began: float = inf) -> Compar
     with BoltFile.open(path) as database:
         tables = read_tables(database)
         lifetimes = {lease.id: lease.remaining or lease.ttl for lease in tables.leases}
-        async with key_table(database) as keys:
-            for differences in (
-                key_differences(keys, client, may_have_ended),
-                lease_differences(tables, client, may_have_ended),
-                auth_differences(tables, client),
-            ):
-                async for each in differences:
-                    count += 1
-                    if count <= MOST:
-                        named.append(each)
-            if count > MOST:
-                named.append(f"and {count - MOST} more")
-            return Comparison(len(keys), len(tables.leases), len(tables.users), tuple(named))
+        keys = await key_table(database)
+        for differences in (
+            key_differences(keys, client, may_have_ended),
+            lease_differences(tables, client, may_have_ended),
+            auth_differences(tables, client),
+        ):
+            async for each in differences:
+                count += 1
+                if count <= MOST:
+                    named.append(each)
+        if count > MOST:
+            named.append(f"and {count - MOST} more")
+        return Comparison(len(keys), len(tables.leases), len(tables.users), tuple(named))
 
 
 async def key_differences(

@@ -1,7 +1,6 @@
 """Gives the keys of a backup as etcd would: in the order of bytes, and with signed leases."""
 
 from collections.abc import AsyncIterator
-from contextlib import AsyncExitStack, asynccontextmanager
 
 from etcdpilot.backups.export_lines import End, ExportPart, Head
 from etcdpilot.libs.key_value import KeyValue
@@ -12,18 +11,12 @@ from etcdpilot.model.errors import SpecError
 from etcdpilot.observing.probes.served_records import as_served
 
 
-@asynccontextmanager
-async def sorted_keys(
-    database: BoltFile, prefix: bytes, revision: int = 0
-) -> AsyncIterator[KeyTable]:
-    """Provide the live keys of a revision, or of the last one. Raise SpecError if it lacks that."""
-    async with AsyncExitStack() as stack:
-        try:
-            table = await stack.enter_async_context(key_table(database, prefix, revision or None))
-        except OutOfRange as why:
-            what = f"The backup does not have revision {revision}."
-            raise SpecError(what, why=str(why)) from None
-        yield table
+async def sorted_keys(database: BoltFile, prefix: bytes, revision: int = 0) -> KeyTable:
+    """Return the live keys of a revision, or of the last one. Raise SpecError if it lacks that."""
+    try:
+        return await key_table(database, prefix, revision or None)
+    except OutOfRange as why:
+        raise SpecError(f"The backup does not have revision {revision}.", why=str(why)) from None
 
 
 async def decoded_pages(keys: KeyTable) -> AsyncIterator[tuple[KeyValue, ...]]:
@@ -35,9 +28,9 @@ async def lines_of_backup(
     database: BoltFile, prefix: bytes, revision: int = 0
 ) -> AsyncIterator[ExportPart]:
     """Yield an export. Leases are not described: those of a backup have ended."""
-    async with sorted_keys(database, prefix, revision) as keys:
-        count = len(keys)
-        yield Head(prefix, revision or read_revisions(database).current, count)
-        async for page in decoded_pages(keys):
-            yield page
-        yield End(count)
+    keys = await sorted_keys(database, prefix, revision)
+    count = len(keys)
+    yield Head(prefix, revision or read_revisions(database).current, count)
+    async for page in decoded_pages(keys):
+        yield page
+    yield End(count)

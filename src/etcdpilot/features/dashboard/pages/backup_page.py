@@ -213,18 +213,18 @@ async def compare(snapshot: BackupInput, client: CoreClient | None) -> BackupCha
     words: dict[bytes, str] = {}
     tree = PrefixTree()
     with opened_snapshot(snapshot) as database:
-        async with key_table(database) as keys:
-            async for page in keys.pages():
-                for kv in map(message_of, page):
-                    stored = len(kv.key) + len(kv.value)
-                    tree.add(kv.key, stored, 1, stored)
-            if client is None:
-                return BackupChanges(snapshot.manifest, (), {}, {}, tree.sizes(), is_compared=False)
-            async for key, old, new in unequal(keys.pages(), served_records(client), key_of):
-                if old is None or new is None:
-                    words[key] = "deleted" if old else "added"
-                elif message_of(old).value != message_of(new).value:
-                    words[key] = "changed"
+        keys = await key_table(database)
+        async for page in keys.pages():
+            for kv in map(message_of, page):
+                stored = len(kv.key) + len(kv.value)
+                tree.add(kv.key, stored, 1, stored)
+        if client is None:
+            return BackupChanges(snapshot.manifest, (), {}, {}, tree.sizes(), is_compared=False)
+        async for key, old, new in unequal(keys.pages(), served_records(client), key_of):
+            if old is None or new is None:
+                words[key] = "deleted" if old else "added"
+            elif message_of(old).value != message_of(new).value:
+                words[key] = "changed"
     return await asyncio.to_thread(arranged, snapshot.manifest, words, tree.sizes())
 
 
