@@ -4,6 +4,7 @@ uses the messages."""
 from __future__ import annotations
 
 from collections.abc import Iterable
+from itertools import groupby
 from urllib.parse import quote
 
 from etcdpilot.etcd import etcd_pb2 as pb
@@ -52,8 +53,10 @@ def delete_result(message: pb.DeleteRangeResponse) -> answers.DeleteResult:
 
 
 def txn_result(message: pb.TxnResponse) -> answers.TxnResult:
-    results = tuple(_result(operation) for operation in message.responses)
-    return answers.TxnResult(header(message.header), message.succeeded, results)
+    results = []
+    for operation, equal in groupby(message.responses):  # as those of many puts are
+        results += [_result(operation)] * len(list(equal))
+    return answers.TxnResult(header(message.header), message.succeeded, tuple(results))
 
 
 def _result(
