@@ -6,8 +6,12 @@ from typing import Any
 
 import click
 
-from etcdpilot.console.advice import warn
+from etcdpilot.console.advice import repeat_only_options, say, warn
+from etcdpilot.console.selecting.endpoints import ClusterOptions
 from etcdpilot.console.selecting.shared_options import SSH_LOGIN, ca_key_option
+from etcdpilot.model.etcd.releases import warnings_when_building
+from etcdpilot.model.etcd.versions import Version
+from etcdpilot.workflows.members.adoption_options import AdoptionOptions
 
 
 @click.command()
@@ -41,14 +45,9 @@ def adopt(user: str | None, etcd_dir: str | None, **options: Any) -> None:
     The cluster may be broken, and hosts may be missing. Then it is read from its units,
     certificates and data, and `repair` can use the file.
     """
-    from etcdpilot.console.advice import repeat_only_options, say
     from etcdpilot.console.results.adoption_output import adoption_text
-    from etcdpilot.console.selecting.endpoints import ClusterOptions
-    from etcdpilot.model.etcd.releases import warnings_when_building
-    from etcdpilot.model.etcd.versions import Version
     from etcdpilot.workflows.context.initial_retention import with_retention
     from etcdpilot.workflows.members.adopt_cluster import describe, remember
-    from etcdpilot.workflows.members.adoption_options import AdoptionOptions
 
     repeat_only_options()
     login, password = ClusterOptions(user=user).login()

@@ -15,9 +15,7 @@ from etcdpilot.console.changing.dialog import Terminal, cluster_and_place, confi
 from etcdpilot.console.changing.way_back_output import way_back_document
 from etcdpilot.console.groups import flag
 from etcdpilot.console.selecting.cluster_selection import (
-    LOCAL_FOLDER,
     NoClusterFile,
-    select_cluster,
 )
 from etcdpilot.console.selecting.invocation import DIFF, EVENTS, FILE, OUTPUT, Invocation, shared
 from etcdpilot.console.selecting.shared_options import yes_i_mean
@@ -67,9 +65,7 @@ def destroy(
     if host is not None:
         free_host(call, name, host, meant)
         return
-    chosen = select_cluster(
-        str(LOCAL_FOLDER / name / "cluster.yaml") if name else call.file, call.state
-    )
+    chosen = call.select_named(name)
     nothing = f"No member of {chosen.wanted.name} runs."
     was_rehearsal = False
 

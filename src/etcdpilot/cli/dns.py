@@ -14,6 +14,7 @@ from etcdpilot.console.groups import Verbs
 from etcdpilot.console.selecting.invocation import FILE, OUTPUT, Invocation, shared
 from etcdpilot.console.text import clean
 from etcdpilot.model.units import plural
+from etcdpilot.rendering import dns_records
 
 if TYPE_CHECKING:
     from etcdpilot.model.findings import Finding
@@ -38,7 +39,6 @@ def dns() -> None:
 )
 def print_records(call: Invocation, domain: str | None, kind: str) -> None:
     """Print the SRV records for members and for clients, and the address records of the members."""
-    from etcdpilot.rendering import dns_records
     from etcdpilot.workflows.doctor.dns_check import domain_of
 
     chosen = call.select_cluster()

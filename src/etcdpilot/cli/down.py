@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import asyncio
 import json
 from typing import TYPE_CHECKING
 
@@ -15,7 +14,6 @@ from etcdpilot.console.groups import flag
 from etcdpilot.console.selecting.cluster_selection import (
     LOCAL_FOLDER,
     require_no_member,
-    select_cluster,
 )
 from etcdpilot.console.selecting.invocation import DRY_RUN, FILE, OUTPUT, Invocation, shared
 from etcdpilot.console.selecting.shared_options import MEANT
@@ -35,14 +33,11 @@ if TYPE_CHECKING:
 @MEANT
 def down(call: Invocation, name: str | None, meant: str | None) -> None:
     """Stop every member. The data is kept. `up` starts the members again."""
-    from etcdpilot.workflows.change.execute import execute
     from etcdpilot.workflows.commands import command_changes
 
     if name and not (LOCAL_FOLDER / name / "cluster.yaml").exists():
         require_no_member(name, "stop")
-    chosen = select_cluster(
-        str(LOCAL_FOLDER / name / "cluster.yaml") if name else call.file, call.state
-    )
+    chosen = call.select_named(name)
 
     change = command_changes.down()
     nothing = f"No member of {chosen.wanted.name} runs on a host that can be reached."
@@ -51,7 +46,7 @@ def down(call: Invocation, name: str | None, meant: str | None) -> None:
     quiet = Terminal(
         lambda context, _: confirm_stop(context, meant), format_for(call), nothing=nothing
     )
-    outcome = asyncio.run(execute(chosen, change, quiet))
+    outcome = quiet.carry_out(chosen, change)
     if call.wants_json:
         click.echo(json.dumps({"cluster": chosen.wanted.name, "stopped": bool(outcome.steps)}))
     elif outcome.steps:

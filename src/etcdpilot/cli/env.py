@@ -13,12 +13,17 @@ from etcdpilot.console.selecting.invocation import ENDPOINTS_ONLY, FILE, Invocat
 from etcdpilot.model.advice import Command
 from etcdpilot.model.errors import SpecError
 from etcdpilot.model.spec.cluster import ClientAccess
+from etcdpilot.model.spec.consumers import Program
 from etcdpilot.model.spec.users import ROOT
 from etcdpilot.releases.etcdctl_program import environment_for, find_etcdctl
+from etcdpilot.rendering import consumer_connections
+from etcdpilot.rendering.consumer_connections import too_old_for
 from etcdpilot.workflows.clients.client_settings import (
     find_certificate,
+    program_with_chart,
     showing_root_password,
     urls_for_clients,
+    values_for,
     with_login,
     with_server_name,
 )
@@ -95,9 +100,6 @@ def print_access(chosen: Cluster, given: ClientAccess) -> None:
 
 def print_parameters(chosen: Cluster, consumer: str) -> None:
     """Print the program's options; as comments, what must be done first."""
-    from etcdpilot.model.spec.consumers import Program
-    from etcdpilot.rendering import consumer_connections
-
     program = Program(consumer)
     if given := chosen.access:
         urls = chosen.pods.config.endpoints if chosen.pods else urls_of(given)
@@ -119,8 +121,6 @@ def print_parameters(chosen: Cluster, consumer: str) -> None:
 
 
 def print_helm_values(call: Invocation, consumer: str | None) -> None:
-    from etcdpilot.workflows.clients.client_settings import program_with_chart, values_for
-
     program = program_with_chart(consumer)
     lines, needed = values_for(call.select_cluster(), program)
     click.echo("\n".join(lines))
@@ -129,8 +129,6 @@ def print_helm_values(call: Invocation, consumer: str | None) -> None:
 
 
 def warn_if_too_old(chosen: Cluster, kubernetes: str) -> None:
-    from etcdpilot.rendering.consumer_connections import too_old_for
-
     if chosen.wanted.version is None:
         return
     try:

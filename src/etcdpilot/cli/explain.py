@@ -5,8 +5,11 @@ import re
 
 import click
 
+from etcdpilot.catalog.log_summary import LogSummary
 from etcdpilot.console.selecting.invocation import OUTPUT, Invocation, shared
 from etcdpilot.console.selecting.tab_completion import complete_codes
+from etcdpilot.files.log_files import read_log
+from etcdpilot.model.codes.codes import EXPLANATIONS
 
 CODE = re.compile(r"\[?[A-Za-z]+-?\d+\]?")
 PATH = re.compile(r"-|[^\s:=]*[./][^\s:]*|[^:\n]*\.(?:log|txt|gz)")
@@ -33,7 +36,6 @@ def explain(call: Invocation, code: str | None) -> None:
         return
 
     from etcdpilot.console.findings import explanations
-    from etcdpilot.model.codes.codes import EXPLANATIONS
 
     if code is None:
         found = {name: explanations.explanation_document(name) for name in EXPLANATIONS}
@@ -45,9 +47,7 @@ def explain(call: Invocation, code: str | None) -> None:
 
 
 def explain_messages(call: Invocation, text: str) -> None:
-    from etcdpilot.catalog.log_summary import LogSummary
     from etcdpilot.console.findings.explanations import find_code, show_summary
-    from etcdpilot.files.log_files import read_log
 
     if os.path.lexists(text) or PATH.fullmatch(text):
         summary = LogSummary(read_log(text))

@@ -4,10 +4,12 @@ from typing import Any
 
 import click
 
+from etcdpilot.clusterfile.write import init_file, pods_file
 from etcdpilot.console.advice import warn
 from etcdpilot.console.selecting.shared_options import SSH_LOGIN, etcd_image_option
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import SpecError
+from etcdpilot.model.etcd.releases import NEWEST, completed, warnings_when_building
 from etcdpilot.model.etcd.versions import Version
 from etcdpilot.model.spec.cluster import USUAL_NAME
 from etcdpilot.model.units import plural
@@ -47,9 +49,6 @@ def init(
     A host may be written as NAME=USER@HOST:PORT, with the port of SSH. For pods in Kubernetes,
     write --namespace in place of hosts.
     """
-    from etcdpilot.clusterfile.write import init_file, pods_file
-    from etcdpilot.model.etcd.releases import NEWEST, completed
-
     if namespace is not None:
         if hosts or etcd_dir or any(login.values()):
             raise SpecError(
@@ -92,7 +91,6 @@ def release_for(etcd_dir: str) -> Version:
         from etcdpilot.releases.local_binaries import named
 
         return named(etcd_dir, for_hosts=True).version
-    from etcdpilot.model.etcd.releases import NEWEST, warnings_when_building
     from etcdpilot.releases.automatic import choose_version
 
     version = choose_version()

@@ -6,7 +6,9 @@ import click
 from msgspec.structs import asdict
 
 from etcdpilot.console.advice import warn
+from etcdpilot.console.results.journal_output import journal_lines
 from etcdpilot.console.selecting.invocation import FILE, OUTPUT, Invocation, shared
+from etcdpilot.workflows.change.journal import history_of
 
 
 @click.command()
@@ -20,9 +22,6 @@ from etcdpilot.console.selecting.invocation import FILE, OUTPUT, Invocation, sha
 )
 def journal(call: Invocation, last: int) -> None:
     """Show what was done to the cluster, when, and by whom. Times are in UTC."""
-    from etcdpilot.console.results.journal_output import journal_lines
-    from etcdpilot.workflows.change.journal import history_of
-
     chosen = call.select_cluster(needs_hosts=False)
     history = history_of(chosen.state)
     if call.wants_json:

@@ -33,6 +33,7 @@ from etcdpilot.console.text import columns
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import Refused
 from etcdpilot.model.spec.cluster import ClusterSpec, Discovery, Dns
+from etcdpilot.rendering import dns_records
 from etcdpilot.workflows.context.cluster import Cluster, require_records
 
 if TYPE_CHECKING:
@@ -119,7 +120,6 @@ def ask_for_dns_records(chosen: Cluster, grown: ClusterSpec, name: str, seconds:
     But names in its URLs must resolve, and clients that find the cluster through DNS need the
     record.
     """
-    from etcdpilot.rendering import dns_records
     from etcdpilot.workflows.doctor.dns_check import domain_of, wait_for
 
     domain = domain_of(grown, None)
@@ -226,11 +226,10 @@ def promote(call: Invocation) -> None:
 def move_leader(call: Invocation, name: str | None) -> None:
     """Transfer the leadership to NAME, or else to any other voter. Does not edit the cluster
     file."""
-    from etcdpilot.workflows.change.execute import execute
     from etcdpilot.workflows.commands import command_changes
 
     terminal = Terminal(confirm_steps(yes=True), call.format, f"{name} is the leader already.")
-    asyncio.run(execute(call.choose_cluster(), command_changes.member_move_leader(name), terminal))
+    terminal.carry_out(call.choose_cluster(), command_changes.member_move_leader(name))
 
 
 @member.command()
@@ -286,13 +285,11 @@ def change_members(
     removes: tuple[str, ...] = (),
 ) -> None:
     """`left_to_do`: on hosts that somebody else manages, by the status and the number of steps."""
-    from etcdpilot.workflows.change.execute import execute
-
     if chosen.owns_configuration:
         change_cluster(call, chosen, change, confirm_removals(removes, yes=call.yes))
         return
     terminal = Terminal(confirm_steps(yes=call.yes), call.format, skip_empty=True)
-    outcome = asyncio.run(execute(chosen, change, terminal))
+    outcome = terminal.carry_out(chosen, change)
     if outcome.status and (text := left_to_do(outcome.status, outcome.steps)):
         say(text)
     if outcome.status and not call.prints_text:

@@ -4,11 +4,11 @@ from __future__ import annotations
 
 import asyncio
 from pathlib import Path
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 import click
 
-from etcdpilot.console.advice import say
+from etcdpilot.console.advice import say, warn
 from etcdpilot.console.changing.dialog import confirm, confirm_steps, wait_for_answer
 from etcdpilot.console.changing.terminal_changes import change_cluster
 from etcdpilot.console.groups import flag
@@ -25,9 +25,7 @@ from etcdpilot.model.errors import SpecError
 from etcdpilot.model.selection import PodsAsked
 from etcdpilot.model.spec.cluster import USUAL_NAME
 from etcdpilot.workflows.context.cluster import Cluster
-
-if TYPE_CHECKING:
-    from etcdpilot.workflows.members.adoption_options import AdoptionOptions
+from etcdpilot.workflows.members.adoption_options import AdoptionOptions
 
 BETWEEN = (
     Remedy(
@@ -114,7 +112,6 @@ def migrate(
     if not to:
         raise click.UsageError("Missing option '--to'. For a StatefulSet, use --pods.")
     from etcdpilot.workflows.members import move_to_hosts
-    from etcdpilot.workflows.members.adoption_options import AdoptionOptions
 
     asked = AdoptionOptions(source, name, to_leave=True, **options)
     chosen = selected(call.file, call.state, asked)
@@ -150,7 +147,6 @@ async def wait_for_clients() -> None:
 
 def selected(file: str | None, state: str | None, asked: AdoptionOptions) -> Cluster:
     """The cluster of the cluster file, which is written first if only the old hosts are known."""
-    from etcdpilot.console.advice import warn
     from etcdpilot.workflows.context.initial_retention import with_retention
     from etcdpilot.workflows.members.adopt_cluster import describe
 

@@ -11,7 +11,7 @@ import click
 from etcdpilot.console.groups import flag
 from etcdpilot.console.recovery.restore_dialog import DETAILS, LOST, WITHOUT_AUTH
 from etcdpilot.console.selecting import invocation
-from etcdpilot.console.selecting.shared_options import TOOLS_IMAGE
+from etcdpilot.console.selecting.shared_options import TOOLS_IMAGE, data_directory
 from etcdpilot.model.code_names import OPTION_NOT_HONOURED
 from etcdpilot.model.errors import EtcdpilotError, Refused
 
@@ -55,8 +55,7 @@ def file_or_kept_copy(ctx: click.Context, option: click.Parameter, word: str | N
     callback=file_or_kept_copy,
     help="If data is lost, take the keys from this backup or kept copy.",
 )
-@click.option("--data-dir", type=FOLDER, help="Repair a stopped member's data directory in place.")
-@click.option("--wal-dir", type=FOLDER, help="With --data-dir: the member's separate WAL.")
+@data_directory("Repair a stopped member's data directory in place.", must_exist=True)
 @click.option("--etcd-dir", type=FOLDER, help="Directory with etcd's binaries, if one is lost.")
 @click.option("--ca-key", type=PATH, help="The key of the cluster's CA, for new certificates.")
 @TOOLS_IMAGE
@@ -88,8 +87,6 @@ def repair(
     from etcdpilot.workflows.context.kept_copies import names_kept_copy
     from etcdpilot.workflows.repair.interface import RepairRun
 
-    if wal_dir and not data_dir:
-        raise click.UsageError("--wal-dir needs --data-dir.")
     if data_dir and (new_host or allowed["reset_password"]):
         what = (
             "--data-dir repairs only that directory. It installs no member, and sets no password."

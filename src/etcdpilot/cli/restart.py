@@ -6,6 +6,8 @@ from etcdpilot.console.changing.terminal_changes import maintain
 from etcdpilot.console.selecting.invocation import CHANGES, FILE, Invocation, shared
 from etcdpilot.console.selecting.tab_completion import complete_members
 from etcdpilot.model.advice import Command, Remedy
+from etcdpilot.model.steps.steps import RestartMember
+from etcdpilot.workflows.context.time_limit import TimedOut
 
 
 @click.command()
@@ -22,9 +24,7 @@ from etcdpilot.model.advice import Command, Remedy
 def restart(call: Invocation, members: tuple[str, ...], names: tuple[str, ...]) -> None:
     """Restart these members or all, one at a time. The leader restarts last, after it has handed
     over the leadership. Does not edit the cluster file."""
-    from etcdpilot.model.steps.steps import RestartMember
     from etcdpilot.workflows.commands import command_changes
-    from etcdpilot.workflows.context.time_limit import TimedOut
 
     chosen = call.select_cluster()
     change = command_changes.restart(member=(*members, *names))

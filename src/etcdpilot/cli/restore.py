@@ -54,7 +54,6 @@ NEED_FILE = (
 @IGNORE_HASH
 @click.option(
     "--into",
-    "into",
     metavar="CLUSTER.YAML",
     help="File of the cluster to restore into.  [default: this cluster]",
 )

@@ -27,6 +27,13 @@ from etcdpilot.model.spec.shared_state_settings import KEYS_VARIABLE
 from etcdpilot.model.units import plural, time_text
 from etcdpilot.workflows.context.cluster import Cluster
 from etcdpilot.workflows.context.dry_run import end_if_dry
+from etcdpilot.workflows.context.missing_files import missing_files_text, naming_missing_files
+from etcdpilot.workflows.state.state_copies import (
+    export_to,
+    import_from,
+    new_recovery_key,
+    recovery_key,
+)
 
 
 @click.group(cls=Verbs)
@@ -109,8 +116,6 @@ def export(call: Invocation, target: str) -> None:
 
     The passphrase is asked for, or read from $ETCDPILOT_PASSPHRASE.
     """
-    from etcdpilot.workflows.state.state_copies import export_to
-
     chosen, path = call.select_cluster(), Path(target)
     export_to(chosen, path, partial(passphrase, confirm=True))
     call.print_result(
@@ -124,8 +129,6 @@ def export(call: Invocation, target: str) -> None:
 @click.argument("source", metavar="FILE")
 def import_(call: Invocation, source: str) -> None:
     """Import a file that `state export` wrote, to manage the cluster from this machine."""
-    from etcdpilot.workflows.state.state_copies import import_from
-
     chosen = call.select_cluster()
     before = import_from(chosen, source, passphrase)
     if chosen.wanted.backup:
@@ -156,8 +159,6 @@ def new_key(call: Invocation, target: str | None) -> None:
     `backup.encrypt-to`. Without FILE, the key is derived from a passphrase. The passphrase is
     asked for, or read from $ETCDPILOT_PASSPHRASE.
     """
-    from etcdpilot.workflows.state.state_copies import new_recovery_key
-
     path = None if target is None else Path(target)
     public = new_recovery_key(path, partial(passphrase, confirm=True))
     kept = "Keep the passphrase in a place that you can still reach if this machine is lost."
@@ -195,7 +196,6 @@ def take_over(
     hosts. If the old machine returns, the hosts refuse its changes. It lists all files that the
     cluster file names and this machine lacks.
     """
-    from etcdpilot.workflows.context.missing_files import missing_files_text, naming_missing_files
     from etcdpilot.workflows.state import take_over as workflow
 
     if this_copy and (url or key):
@@ -230,7 +230,6 @@ def fetch_from_backups(
 ) -> str:
     """Import the newest copy of the state, and return its name."""
     from etcdpilot.workflows.context.store_survey import survey_stores
-    from etcdpilot.workflows.state.state_copies import recovery_key
     from etcdpilot.workflows.state.stored_states import StateRequest
     from etcdpilot.workflows.state.take_over import fetch_state
 

@@ -20,11 +20,12 @@ from etcdpilot.console.groups import (
     run_in_place,
 )
 from etcdpilot.console.recovery.restore_dialog import DETAILS, LOST, WITHOUT_AUTH
-from etcdpilot.console.recovery.store_selection import decrypt_with, without_signature
+from etcdpilot.console.recovery.store_selection import Finder, decrypt_with, without_signature
 from etcdpilot.console.selecting import invocation
 from etcdpilot.console.selecting.endpoints import ClusterOptions
-from etcdpilot.console.selecting.shared_options import MEANT, TOOLS_IMAGE
+from etcdpilot.console.selecting.shared_options import MEANT, TOOLS_IMAGE, data_directory
 from etcdpilot.console.text import clean, wrapped
+from etcdpilot.files.scratch import scratch_folder
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.code_names import CONFIRMATION_MISSING, NO_WAY_BACK
 from etcdpilot.model.errors import Refused
@@ -33,7 +34,6 @@ if TYPE_CHECKING:
     from etcdpilot.console.recovery.undo_event_output import History
     from etcdpilot.model.reports.undo_events import UndoEvent
 
-FOLDER = click.Path(exists=True, file_okay=False, resolve_path=True)
 DIRECTORIES = ("--data-dir", "--wal-dir")
 LOGIN = ("--user",)  # the restore of a cluster file logs in by itself
 MISSING_KEYS = (
@@ -51,8 +51,7 @@ MISSING_KEYS = (
 @DETAILS
 @LOST
 @WITHOUT_AUTH
-@click.option("--data-dir", type=FOLDER, help="Go back in a stopped member's data directory.")
-@click.option("--wal-dir", type=FOLDER, help="With --data-dir: the member's separate WAL.")
+@data_directory("Go back in a stopped member's data directory.", must_exist=True)
 @flag("--drop-leases", help="Also write keys whose lease has ended. They never expire.")
 @flag("--include-leased", help="Also change leased keys, such as held locks.")
 @flag(
@@ -129,8 +128,6 @@ def undo(
 def require_matching_options() -> None:
     """Raise UsageError for an option that has no meaning beside the others."""
     given = click.get_current_context().params
-    if given["wal_dir"] and not given["data_dir"]:
-        raise click.UsageError("--wal-dir needs --data-dir.")
     if given["lists"] and (given["name"] or given["only_missing"]):
         raise click.UsageError("--list takes no name, and no --only-missing.")
     if (given["drop_leases"] or given["include_leased"]) and not given["only_missing"]:
@@ -175,9 +172,7 @@ def compare_with_others(
 
     The command that goes back then finds the chosen one fetched.
     """
-    from etcdpilot.console.recovery.store_selection import Finder
     from etcdpilot.console.recovery.undo_choice import compared_copy, rivals_of
-    from etcdpilot.files.scratch import scratch_folder
 
     others = rivals_of(copy, event)
     if not others:

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import asyncio
 import os
 from copy import replace
 from pathlib import Path
@@ -17,6 +16,7 @@ from etcdpilot.console.advice import as_called
 from etcdpilot.console.changing import plan_output
 from etcdpilot.console.changing.dialog import Terminal, ignoring_closed_output
 from etcdpilot.console.changing.terminal_changes import format_for
+from etcdpilot.console.error_output import add_next_step
 from etcdpilot.console.findings import status_output
 from etcdpilot.console.groups import flag
 from etcdpilot.console.selecting import cluster_selection
@@ -27,10 +27,12 @@ from etcdpilot.hosts.local import refuse_sudo
 from etcdpilot.model.addresses import MemberUrl
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import SpecError
+from etcdpilot.model.next_step import is_by_hand, next_action
 from etcdpilot.model.sentences import listed
 from etcdpilot.model.spec.cluster import Directory
 from etcdpilot.releases.local_binaries import named
 from etcdpilot.workflows.context.cluster import Cluster
+from etcdpilot.workflows.context.new_local_cluster import begin_local
 
 if TYPE_CHECKING:
     from etcdpilot.model.plans.plans import Plan, Refusal
@@ -118,8 +120,6 @@ def local_cluster(
     name: str | None, directory: str | None, requested: UpOptions
 ) -> tuple[Cluster, str]:
     """A local cluster, and which etcd it will run if it is new."""
-    from etcdpilot.workflows.context.new_local_cluster import begin_local
-
     called = name_of(name, directory)
     file = Path(directory or cluster_selection.LOCAL_FOLDER / called, "cluster.yaml").absolute()
     file = cluster_selection.place_for_file(file)
@@ -172,14 +172,13 @@ def require_same_settings(chosen: Cluster, requested: UpOptions) -> None:
 
 
 def bring_up(chosen: Cluster, etcd_text: str, shown: Format) -> None:
-    from etcdpilot.workflows.change.execute import execute
     from etcdpilot.workflows.commands import command_changes
 
     if etcd_text and shown is Format.TEXT:
         click.echo(etcd_text)
     # Starting what is stopped needs no confirmation; nothing else is done.
     terminal = StartTerminal(lambda context, plan: None, shown)
-    outcome = asyncio.run(execute(chosen, command_changes.up(), terminal))
+    outcome = terminal.carry_out(chosen, command_changes.up())
     assert outcome.status is not None
     if shown is Format.NOTHING:
         click.echo(documents.dump(documents.status_document(outcome.status)))
@@ -202,9 +201,6 @@ class StartTerminal(Terminal):
 
 def with_next_step(refusal: Refusal) -> Refusal:
     """Give a refusal one piece of advice: `repair`, in place of the commands that it would run."""
-    from etcdpilot.console.error_output import add_next_step
-    from etcdpilot.model.next_step import is_by_hand, next_action
-
     error = refusal.error
     add_next_step(error, click.get_current_context().obj)
     if error.next_step is not None and is_by_hand(error.next_step):

@@ -9,6 +9,7 @@ import click
 
 from etcdpilot.backups.plain_snapshot import BackupInput, private_folder
 from etcdpilot.console.groups import flag
+from etcdpilot.console.loss_output import summary_text
 from etcdpilot.console.recovery.store_selection import (
     Finder,
     opened_snapshot,
@@ -89,7 +90,6 @@ async def show_summary(
     call: Invocation, finder: Finder, before: str, after: str | None, prefix: bytes
 ) -> bool:
     from etcdpilot.backups.source_member import choose_source
-    from etcdpilot.console.loss_output import summary_text
     from etcdpilot.observing.keys.key_counts import Side, count_differences
 
     async with AsyncExitStack() as stack:

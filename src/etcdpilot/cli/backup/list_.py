@@ -11,6 +11,7 @@ import click
 
 from etcdpilot.console import documents
 from etcdpilot.console.advice import say
+from etcdpilot.console.recovery.moment_options import periods_document, periods_text
 from etcdpilot.console.recovery.store_selection import (
     BackupLocation,
     Finder,
@@ -24,13 +25,11 @@ from etcdpilot.console.recovery.store_selection import (
 from etcdpilot.console.results import backup_output
 from etcdpilot.console.selecting.cluster_selection import NoClusterFile
 from etcdpilot.console.selecting.invocation import ENDPOINTS, FILE, OUTPUT, Invocation, shared
-from etcdpilot.console.selecting.shared_options import TOOLS_IMAGE
+from etcdpilot.console.selecting.shared_options import TOOLS_IMAGE, data_directory
+from etcdpilot.model.reports.member_snapshots import MemberSnapshots
 
 if TYPE_CHECKING:
-    from etcdpilot.model.reports.member_snapshots import MemberSnapshots
     from etcdpilot.workflows.context.inventory import Inventory
-
-FOLDER = click.Path(file_okay=False, resolve_path=True)
 
 
 @click.command(name="list")
@@ -45,8 +44,7 @@ FOLDER = click.Path(file_okay=False, resolve_path=True)
     default=None,
     help="List only the kept copies, or only the backup store, and ask no host.",
 )
-@click.option("--data-dir", type=FOLDER, help="List the kept copies of this data directory.")
-@click.option("--wal-dir", type=FOLDER, help="With --data-dir: the member's separate WAL.")
+@data_directory("List the kept copies of this data directory.", must_exist=False)
 @TOOLS_IMAGE
 @shared(ENDPOINTS)
 def list_(
@@ -68,8 +66,6 @@ def list_(
     beside a data directory. Commands take their names in place of a backup. With --host, only
     what is on the hosts is listed, which needs no state. With --store, only that store is.
     """
-    if wal_dir and not data_dir:
-        raise click.UsageError("--wal-dir needs --data-dir.")
     is_about_members = bool(only_kept or data_dir or call.external.is_named)
     where, document = None, dict[str, Any](backups=[])
     if not only_kept and (url or call.file or only_kept is False or not is_about_members):
@@ -79,7 +75,6 @@ def list_(
         document = list_store(call, where, url)
     if only_kept is not False and (is_about_members or not url):
         from etcdpilot.console.recovery import kept_copy_output, member_snapshot_output
-        from etcdpilot.model.reports.member_snapshots import MemberSnapshots
 
         kept = (
             kept_copy_output.without_hosts(where.chosen) if where and not is_about_members else None
@@ -119,7 +114,6 @@ def list_store(call: Invocation, where: BackupLocation, url: str | None) -> dict
     from etcdpilot.backups.interface import StorePair
     from etcdpilot.backups.store_urls import open_store
     from etcdpilot.backups.verification import backups
-    from etcdpilot.console.recovery.moment_options import periods_document, periods_text
     from etcdpilot.workflows.context.recorded_changes import chains_in
 
     reader = chains_in(where.store, where.cluster, where.chosen.state)

@@ -11,6 +11,7 @@ import click
 
 from etcdpilot.console.advice import say
 from etcdpilot.console.changing.dialog import confirm
+from etcdpilot.console.documents import dump
 from etcdpilot.console.groups import flag
 from etcdpilot.console.recovery.store_selection import (
     BackupLocation,
@@ -28,15 +29,13 @@ from etcdpilot.console.selecting.invocation import (
     Invocation,
     shared,
 )
-from etcdpilot.console.selecting.shared_options import KEEP, KEEP_RULES, TOOLS_IMAGE
+from etcdpilot.console.selecting.shared_options import KEEP, KEEP_RULES, TOOLS_IMAGE, data_directory
 from etcdpilot.libs.snapshot.values import RetentionPolicy
 from etcdpilot.model.errors import HostFailed
 from etcdpilot.workflows.context.dry_run import end_if_dry
 
 if TYPE_CHECKING:
     from etcdpilot.workflows.backup.prune import Pruned
-
-FOLDER = click.Path(file_okay=False, resolve_path=True)
 
 
 @click.command()
@@ -55,8 +54,7 @@ FOLDER = click.Path(file_okay=False, resolve_path=True)
     "--accept-data-loss",
     help="Delete a named copy even if it may be the only data left. That loses writes.",
 )
-@click.option("--data-dir", type=FOLDER, help="Prune the kept copies of this data directory.")
-@click.option("--wal-dir", type=FOLDER, help="With --data-dir: the member's separate WAL.")
+@data_directory("Prune the kept copies of this data directory.", must_exist=False)
 @TOOLS_IMAGE
 @flag("--yes", help="Confirm the deletion. Without it, backups are only listed.")
 @shared(ENDPOINTS)
@@ -80,7 +78,6 @@ def prune(
     --kept-copies shows which keys only the kept copies contain, asks, and deletes them. It needs
     no cluster file and no quorum. Backups are then pruned only if you add a --keep option.
     """
-    from etcdpilot.console.documents import dump
     from etcdpilot.workflows.backup.prune import Pruned
 
     numbers = [keep[each] for each in KEEP_RULES]
@@ -90,8 +87,6 @@ def prune(
         raise click.UsageError("NAME and --accept-data-loss need --kept-copies.")
     if prunes_store and (data_dir or call.external.is_named):
         raise click.UsageError("Without a cluster file, only --kept-copies can be pruned.")
-    if wal_dir and not data_dir:
-        raise click.UsageError("--wal-dir needs --data-dir.")
     where = find_where(call.file, call.state, url) if prunes_store else None
     done, exit_code, about_copies = call.yes and not call.dry_run, 0, {}
     if kept_copies:

@@ -38,10 +38,8 @@ if TYPE_CHECKING:
     "target", metavar="[FILE]", required=False, type=click.Path(dir_okay=False, path_type=Path)
 )
 @click.option("--member", help="Member to take the snapshot from.  [default: the healthiest]")
-@click.option(
+@flag(
     "--scheduled",
-    "scheduled",
-    is_flag=True,
     help="Save it as a schedule does: the cluster file's `keep` applies to it, and old backups are deleted afterwards.",
 )
 @flag("--prune", "scheduled", hidden=True)  # in the timers that commit 804df4f has installed

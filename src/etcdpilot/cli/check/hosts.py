@@ -10,8 +10,12 @@ from typing import TYPE_CHECKING, Any
 import click
 from msgspec.structs import asdict
 
+from etcdpilot.console.documents import finding_document
 from etcdpilot.console.selecting.invocation import FILE, OUTPUT, Invocation, shared
 from etcdpilot.console.text import clean, columns, mark, more_about
+from etcdpilot.model.reports.finding_groups import folded, merged
+from etcdpilot.model.reports.hardware import Load
+from etcdpilot.model.reports.host_checks import percentile
 from etcdpilot.model.units import milliseconds, size
 
 if TYPE_CHECKING:
@@ -37,7 +41,6 @@ def hosts(call: Invocation, load: str) -> None:
     file, and compares them with what etcd recommends. Names missing tools and closed ports.
     Takes a few seconds. Exits with 1 if a member could not work there.
     """
-    from etcdpilot.model.reports.hardware import Load
     from etcdpilot.workflows.doctor.check_hosts import check_hosts
 
     chosen = call.select_cluster()
@@ -54,7 +57,6 @@ def hosts(call: Invocation, load: str) -> None:
 def as_text(report: HostReport) -> str:
     from etcdpilot.console.findings.diagnosis_output import finding_text
     from etcdpilot.model.advice import Remedy
-    from etcdpilot.model.reports.finding_groups import folded, merged
 
     parts = []
     if report.hosts:
@@ -92,8 +94,6 @@ def verdict_text(report: HostReport) -> str:
 
 
 def host_row(host: HostCheck) -> tuple[str, ...]:
-    from etcdpilot.model.reports.host_checks import percentile
-
     machine = host.machine
     return (
         clean(host.name),
@@ -107,8 +107,6 @@ def host_row(host: HostCheck) -> tuple[str, ...]:
 
 
 def as_document(report: HostReport) -> dict[str, object]:
-    from etcdpilot.console.documents import finding_document
-    from etcdpilot.model.reports.host_checks import percentile
 
     def measured(host: HostCheck) -> dict[str, Any]:
         times = {

@@ -19,6 +19,7 @@ from etcdpilot.console.selecting.invocation import (
     shared,
 )
 from etcdpilot.console.text import clean, columns, mark
+from etcdpilot.model.reports.hardware import Load
 from etcdpilot.model.units import milliseconds, size
 from etcdpilot.workflows.context.dry_run import end_if_dry
 
@@ -50,7 +51,6 @@ def perf(call: Invocation, load: str, seconds: int, busy: bool) -> None:
     stops if writes become slow. Deletes its keys at the end. Exits with 1 if the cluster is too
     slow for the load.
     """
-    from etcdpilot.model.reports.hardware import Load
     from etcdpilot.model.reports.performance_limits import RATES
     from etcdpilot.workflows.doctor.performance_check import measure_performance
 

@@ -13,6 +13,7 @@ from etcdpilot.console.advice import shown
 from etcdpilot.console.documents import fields_of, finding_document
 from etcdpilot.console.selecting.invocation import OUTPUT, Invocation, shared
 from etcdpilot.console.text import clean
+from etcdpilot.files.user_files import read_pem
 from etcdpilot.model.spec.certificates import name_text
 
 if TYPE_CHECKING:
@@ -91,7 +92,6 @@ def check(
 async def connect_to_servers(
     urls: tuple[str, ...], trusted: Path | None, cert: Path | None, cert_key: Path | None
 ) -> list[Handshake]:
-    from etcdpilot.files.user_files import read_pem
     from etcdpilot.observing.probes.handshake import ClientPair, HandshakeTarget, shake_hands
 
     if trusted is None:

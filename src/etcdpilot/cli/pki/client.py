@@ -10,18 +10,20 @@ from typing import TYPE_CHECKING
 
 import click
 
+from etcdpilot.clusterfile.file_problems import did_you_mean
 from etcdpilot.console.advice import say, warn
 from etcdpilot.console.documents import fields_of
 from etcdpilot.console.groups import flag
 from etcdpilot.console.selecting.invocation import DRY_RUN, FILE, OUTPUT, Invocation, shared
 from etcdpilot.console.text import clean, mark
+from etcdpilot.files.atomic_writes import find_owner
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import SpecError
+from etcdpilot.pki.client_options import ClientOptions
 
 if TYPE_CHECKING:
     from etcdpilot.model.spec.cluster import ClusterSpec
     from etcdpilot.model.state.recorded_state import IssuedClient
-    from etcdpilot.pki.client_options import ClientOptions
 
 
 NAME = re.compile(r"[A-Za-z0-9][A-Za-z0-9._-]{0,62}")
@@ -89,8 +91,6 @@ def client(
     Run the command again to renew the files. Files that are replaced keep their owner and mode.
     The former certificate is watched until `pki delivered` says that the client has the new one.
     """
-    from etcdpilot.files.atomic_writes import find_owner
-    from etcdpilot.pki.client_options import ClientOptions
     from etcdpilot.workflows.doctor.timer_probes import renewal_warning
     from etcdpilot.workflows.pki import certificate_commands
 
@@ -123,7 +123,6 @@ def client(
 
 def unknown_user_warnings(common_name: str, wanted: ClusterSpec) -> list[str]:
     """Warn if etcd will take the common name for a user that the cluster file does not have."""
-    from etcdpilot.clusterfile.file_problems import did_you_mean
     from etcdpilot.model.spec.users import ROOT
 
     auth = wanted.auth

@@ -7,6 +7,7 @@ import click
 from etcdpilot.console.documents import fields_of
 from etcdpilot.console.groups import flag
 from etcdpilot.console.selecting.invocation import DRY_RUN, FILE, OUTPUT, Invocation, shared
+from etcdpilot.console.selecting.shared_options import CLIENT_FOLDER
 from etcdpilot.console.text import marked
 from etcdpilot.model.advice import Remedy
 
@@ -14,12 +15,7 @@ from etcdpilot.model.advice import Remedy
 @click.command()
 @click.argument("name")
 @shared(FILE, OUTPUT, DRY_RUN)
-@click.option(
-    "--out",
-    type=click.Path(path_type=Path, readable=False),
-    metavar="DIR",
-    help="Where `pki client` wrote the files. Needed if NAME has several directories.",
-)
+@CLIENT_FOLDER
 @click.option(
     "--fingerprint",
     default="",

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import asyncio
 from typing import TYPE_CHECKING
 
 import click
@@ -26,7 +25,6 @@ def renew(call: Invocation) -> None:
     renew` also renews the certificates of consumers in the cluster file, and those that
     `pki client` wrote to this machine.
     """
-    from etcdpilot.workflows.change.execute import execute
     from etcdpilot.workflows.commands import command_changes
 
     def show(renewed: Renewed) -> None:
@@ -34,7 +32,7 @@ def renew(call: Invocation) -> None:
             say(renewed_text(renewed))
 
     terminal = Terminal(confirm_steps(yes=call.yes), call.format)
-    asyncio.run(execute(call.select_cluster(), command_changes.pki_renew(show=show), terminal))
+    terminal.carry_out(call.select_cluster(), command_changes.pki_renew(show=show))
 
 
 def renewed_text(renewed: Renewed) -> str:

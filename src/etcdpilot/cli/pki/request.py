@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING
 
 import click
 
+from etcdpilot.clusterfile import fields
 from etcdpilot.console.selecting.invocation import DRY_RUN, FILE, OUTPUT, Invocation, shared
 from etcdpilot.console.text import clean
 from etcdpilot.files.atomic_writes import write_private
@@ -58,8 +59,6 @@ def request(
 
 
 def read_addresses(arguments: tuple[str, ...]) -> dict[str, tuple[str, ...]]:
-    from etcdpilot.clusterfile import fields
-
     by_member: dict[str, tuple[str, ...]] = {}
     for argument in arguments:
         name, equals, host = argument.partition("=")

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import asyncio
 from typing import TYPE_CHECKING
 
 import click
@@ -51,7 +50,6 @@ def rescue(call: Invocation, new_ca: bool, meant: str | None) -> None:
     the cluster file lists under `consumers` get new certificates.
 
     On the nodes of kubeadm, it lets kubeadm renew them, and waits for the API servers."""
-    from etcdpilot.workflows.change.execute import execute
     from etcdpilot.workflows.commands import command_changes
     from etcdpilot.workflows.pki import certificate_commands
 
@@ -69,7 +67,7 @@ def rescue(call: Invocation, new_ca: bool, meant: str | None) -> None:
 
     terminal = Terminal(ask, call.format)
     change = command_changes.pki_rescue(new_ca=new_ca)
-    asyncio.run(execute(chosen, change, terminal))
+    terminal.carry_out(chosen, change)
     if call.prints_text:
         say(rescued_text(chosen, new_ca=new_ca))
 

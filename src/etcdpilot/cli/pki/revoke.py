@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import asyncio
 from typing import TYPE_CHECKING
 
 import click
@@ -10,6 +9,7 @@ import click
 from etcdpilot.console.changing.dialog import Terminal, confirm_steps
 from etcdpilot.console.changing.terminal_changes import format_for
 from etcdpilot.console.documents import fields_of
+from etcdpilot.console.groups import flag
 from etcdpilot.console.selecting.invocation import CHANGES, FILE, OUTPUT, Invocation, shared
 from etcdpilot.console.text import marked
 from etcdpilot.model.advice import Advice, Command, Remedy
@@ -24,9 +24,8 @@ if TYPE_CHECKING:
 @click.command()
 @click.argument("name")
 @shared(FILE, OUTPUT, CHANGES)
-@click.option(
+@flag(
     "--replaced",
-    is_flag=True,
     help="Only the certificates that a renewal has replaced. NAME keeps its access, and may also be "
     "a present member, a consumer, or `operator` for etcdpilot's own certificate.",
 )
@@ -37,7 +36,6 @@ def revoke(call: Invocation, name: str, replaced: bool) -> None:
     NAME is the one that `pki client` or the cluster file gave it, not its common name. This cannot
     be undone, but `pki client` can issue a new certificate for NAME.
     """
-    from etcdpilot.workflows.change.execute import execute
     from etcdpilot.workflows.commands import command_changes
 
     terminal = Terminal(confirm_steps(yes=call.yes), format_for(call), skip_empty=True)
@@ -48,7 +46,7 @@ def revoke(call: Invocation, name: str, replaced: bool) -> None:
             terminal.conclude(shortfall)
 
     change = command_changes.pki_revoke(name, replaced=replaced, show=show)
-    asyncio.run(execute(call.select_cluster(), change, terminal))
+    terminal.carry_out(call.select_cluster(), change)
 
 
 def document_of(revocation: Revocation) -> dict[str, object]:

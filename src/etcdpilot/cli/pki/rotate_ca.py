@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import asyncio
 from functools import partial
 from typing import TYPE_CHECKING, Any
 
@@ -54,7 +53,6 @@ def rotate_ca(call: Invocation, until: str | None, **allowed: Any) -> None:
     their new certificates. The last phase is refused if a certificate from `pki client` could not
     be issued again.
     """
-    from etcdpilot.workflows.change.execute import execute
     from etcdpilot.workflows.commands import command_changes
     from etcdpilot.workflows.pki.ca_rotation import phase_of
 
@@ -74,7 +72,7 @@ def rotate_ca(call: Invocation, until: str | None, **allowed: Any) -> None:
 
     question = confirm_steps(yes=call.yes, first=partial(question_about_clients, chosen.state))
     terminal = Terminal(question, call.format)
-    asyncio.run(execute(chosen, change, terminal))
+    terminal.carry_out(chosen, change)
 
 
 def next_phase(ready: str, *, asks: bool) -> Remedy:

@@ -8,6 +8,7 @@ import click
 from etcdpilot.console.results.certificate_output import report_document, report_text
 from etcdpilot.console.selecting.endpoints import opened
 from etcdpilot.console.selecting.invocation import ENDPOINTS, FILE, OUTPUT, Invocation, shared
+from etcdpilot.etcd.errors import Unavailable
 from etcdpilot.model.reports.certificate_rows import CertificateReport
 from etcdpilot.workflows.context.cluster import Cluster
 
@@ -27,7 +28,6 @@ def status(call: Invocation) -> None:
 
 
 async def make_report(chosen: Cluster) -> CertificateReport:
-    from etcdpilot.etcd.errors import Unavailable
     from etcdpilot.workflows.context.expiry import report_without_members
     from etcdpilot.workflows.pki import certificate_commands
 

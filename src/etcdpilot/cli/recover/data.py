@@ -14,6 +14,7 @@ import click
 
 from etcdpilot.console.groups import flag
 from etcdpilot.console.recovery.recoveries import RECOVERY, recover_cluster
+from etcdpilot.console.recovery.salvage_output import salvaged_file_document, salvaged_file_text
 from etcdpilot.console.recovery.store_selection import Finder, is_on_member
 from etcdpilot.console.selecting.invocation import (
     DIFF,
@@ -115,7 +116,6 @@ def data(
         )
         recover_cluster(call, options, member, meant, base)
         return
-    from etcdpilot.console.recovery.salvage_output import salvaged_file_document, salvaged_file_text
     from etcdpilot.workflows.backup.salvage import SalvageOrder
 
     refuse_options(of_cluster, "is for the members of a cluster, and cannot be used with PATH")

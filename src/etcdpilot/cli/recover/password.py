@@ -24,7 +24,6 @@ def password(call: Invocation, allow_interruption: bool) -> None:
     root gets the password in the file passwords/root of the state directory, which is created if it
     is missing. If etcdpilot does not manage the hosts, it prints the commands to run there.
     """
-    from etcdpilot.workflows.change.execute import execute
     from etcdpilot.workflows.commands import command_changes
     from etcdpilot.workflows.doctor import password_recovery
 
@@ -34,7 +33,7 @@ def password(call: Invocation, allow_interruption: bool) -> None:
     nothing = "Authentication is not enabled, so root needs no password."
     terminal = Terminal(confirm_steps(yes=call.yes), call.format, nothing)
     change = command_changes.recover_password(allow_interruption=allow_interruption)
-    outcome = asyncio.run(execute(chosen, change, terminal))
+    outcome = terminal.carry_out(chosen, change)
     file = password_recovery.place_of_new_password(outcome, chosen.state)
     if call.prints_text and outcome.status is not None and file is not None:
         click.echo(status_output.summary(outcome.status))

@@ -6,6 +6,7 @@ import click
 
 from etcdpilot.console.recovery.recoveries import RECOVERY, recover_cluster
 from etcdpilot.console.selecting.invocation import DIFF, EVENTS, FILE, Invocation, shared
+from etcdpilot.model.reports.survivors import RECOVER_QUORUM
 
 
 @click.command()
@@ -21,7 +22,6 @@ def quorum(call: Invocation, member: str | None, meant: str | None, **options: A
     Do not restart running members before this. If members are only stopped, start them with `apply`
     instead.
     """
-    from etcdpilot.model.reports.survivors import RECOVER_QUORUM
     from etcdpilot.workflows.backup.restore_plans import RestoreOptions
 
     recover_cluster(call, RestoreOptions(RECOVER_QUORUM, **options), member, meant)

@@ -12,7 +12,12 @@ import click
 
 from etcdpilot.console.advice import say, warn
 from etcdpilot.console.changing.as_root import continue_as_root
-from etcdpilot.console.changing.backup_setup import closing_text
+from etcdpilot.console.changing.backup_setup import (
+    closing_text,
+    preview_backups,
+    set_up_backups,
+    set_up_backups_as_owner,
+)
 from etcdpilot.console.groups import flag
 from etcdpilot.console.results.timer_output import print_installed, print_removed
 from etcdpilot.console.selecting.invocation import DRY_RUN, FILE, OUTPUT, Invocation, shared
@@ -20,10 +25,12 @@ from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import HostFailed
 from etcdpilot.workflows.context.cluster import Cluster
 from etcdpilot.workflows.context.dry_run import DryRunEnded
+from etcdpilot.workflows.timers.exporter_service import exporter_address
+from etcdpilot.workflows.timers.systemd_timer import make_writable, require_systemd
+from etcdpilot.workflows.upkeep.protection import ProtectionRequest
 
 if TYPE_CHECKING:
     from etcdpilot.rendering.schedule import Job
-    from etcdpilot.workflows.upkeep.protection import ProtectionRequest
 
 
 @click.command()
@@ -91,9 +98,7 @@ def install(
     `backup.stream`, this also installs a service that runs `backup stream`. If `upkeep.notify` is
     new or has changed, a test message is sent as the timer would send it.
     """
-    from etcdpilot.console.changing.backup_setup import set_up_backups
     from etcdpilot.workflows.timers.timer_changes import remove_timer
-    from etcdpilot.workflows.upkeep.protection import ProtectionRequest
 
     given = {name.replace("_", "-"): value for name, value in access.items() if value is not None}
     if "" in (store, listen, *given.values()):
@@ -121,8 +126,6 @@ def install_all(
     force: bool,
 ) -> None:
     """Check the inputs, become root, set up the backups, and install the units."""
-    from etcdpilot.console.changing.backup_setup import preview_backups, set_up_backups_as_owner
-    from etcdpilot.workflows.timers.exporter_service import exporter_address
     from etcdpilot.workflows.timers.jobs import cron_text, upkeep_job
     from etcdpilot.workflows.timers.timer_changes import dry_run_text, install_timer, try_new_notify
     from etcdpilot.workflows.upkeep.protection import prepare, require_writable_store
@@ -157,7 +160,6 @@ def install_all(
 
 def become_root(chosen: Cluster, job: Job, request: ProtectionRequest) -> None:
     from etcdpilot.workflows.timers.jobs import require_files_of_root
-    from etcdpilot.workflows.timers.systemd_timer import make_writable, require_systemd
 
     again = request.added_to(Command("upkeep install", again=True))
     require_systemd(again)

@@ -13,6 +13,7 @@ import click
 
 from etcdpilot.console import documents
 from etcdpilot.console.advice import say, warn
+from etcdpilot.console.error_output import unforeseen
 from etcdpilot.console.groups import flag
 from etcdpilot.console.results import maintenance_output
 from etcdpilot.console.selecting import endpoints
@@ -22,6 +23,7 @@ from etcdpilot.console.selecting.invocation import DRY_RUN, FILE, OUTPUT, Invoca
 from etcdpilot.files.environment import IS_TIMER
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import EtcdpilotError
+from etcdpilot.model.reports.health_answers import Health, ProofOf
 from etcdpilot.model.reports.maintenance import Task, TaskResult
 from etcdpilot.model.reports.progress import report
 from etcdpilot.workflows.context.cluster import Cluster, require_records
@@ -130,7 +132,6 @@ def maintain(
 
 
 def report_failure(call: Invocation, chosen: Cluster | None, error: Exception) -> None:
-    from etcdpilot.console.error_output import unforeseen
     from etcdpilot.workflows.upkeep.watchdog import report_failed_run
 
     file = Path(call.file) if call.file else find_default()
@@ -159,7 +160,6 @@ def try_message(call: Invocation) -> None:
 
 
 def check(call: Invocation, chosen: Cluster, *, scheduled: bool) -> NoReturn:
-    from etcdpilot.model.reports.health_answers import Health, ProofOf
     from etcdpilot.workflows.upkeep.run_access import check_access
 
     access = Health(asyncio.run(check_access(maintained(chosen))))
@@ -171,7 +171,6 @@ def check(call: Invocation, chosen: Cluster, *, scheduled: bool) -> NoReturn:
 
 
 def maintained(chosen: Cluster, *, by_timer: bool = False) -> MaintainedCluster:
-    from etcdpilot.console.error_output import unforeseen
     from etcdpilot.workflows.change.execute import execute
     from etcdpilot.workflows.upkeep.unattended import MaintainedCluster
 

@@ -13,6 +13,7 @@ from etcdpilot.console.selecting.invocation import (
     shared,
     without_waiting_for_stores,
 )
+from etcdpilot.planning.commands.maintenance_tasks import intervals
 
 
 @click.command()
@@ -21,7 +22,6 @@ from etcdpilot.console.selecting.invocation import (
 def status(call: Invocation) -> None:
     """Show what was done, which problems are open, and what is due next. Exits with 1 if an error
     or a proposal needs a person, but not for a warning."""
-    from etcdpilot.planning.commands.maintenance_tasks import intervals
     from etcdpilot.workflows.upkeep.current_problems import current_overview
 
     chosen = call.select_cluster(needs_hosts=False)

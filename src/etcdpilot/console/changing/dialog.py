@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 import os
 import sys
 from collections.abc import Callable, Collection, Iterator, Sequence
@@ -16,6 +17,7 @@ import click
 from etcdpilot.console import documents
 from etcdpilot.console.advice import say
 from etcdpilot.console.changing import plan_output
+from etcdpilot.console.changing.way_back_output import way_back_document, way_back_text
 from etcdpilot.console.selecting.invocation import Format, wants_details
 from etcdpilot.console.text import clean, wrapped
 from etcdpilot.libs.prompts import ask_in_own_thread
@@ -27,6 +29,8 @@ if TYPE_CHECKING:
     from etcdpilot.model.plans.events import Event
     from etcdpilot.model.plans.plans import Plan
     from etcdpilot.model.reports.way_back import WayBack
+    from etcdpilot.workflows.change.interface import Change, ChangeOutcome
+    from etcdpilot.workflows.context.cluster import Cluster
     from etcdpilot.workflows.context.cluster_context import ClusterContext
 
 # Returns if the user agrees, and raises Refused otherwise.
@@ -48,6 +52,17 @@ class Terminal:
     skip_empty: bool = False  # print no text at all for such a plan
     details: bool = field(default_factory=lambda: wants_details())
     progress: plan_output.ProgressPrinter = field(default_factory=plan_output.ProgressPrinter)
+
+    def carry_out(
+        self,
+        cluster: Cluster,
+        change: Change,
+        show: Callable[[ChangeOutcome], None] = lambda outcome: None,
+    ) -> ChangeOutcome:
+        """Make a change with this dialog. `show` prints the outcome of each stage."""
+        from etcdpilot.workflows.change.execute import execute  # it loads all planners
+
+        return asyncio.run(execute(cluster, change, self, show))
 
     def show_plan(self, plan: Plan) -> None:
         """Print a plan as text or as a line of JSON, depending on the output format."""
@@ -82,8 +97,6 @@ class Terminal:
 
         They are printed by `print_ways_back`, at the latest when the command ends or fails.
         """
-        from etcdpilot.console.changing.way_back_output import way_back_document, way_back_text
-
         text = way_back_text(ways)
         if self.format is Format.EVENTS:
             entries = [way_back_document(each) for each in ways]
@@ -98,9 +111,8 @@ class Terminal:
         `cli.main` raises that when the command has done and printed everything else.
         """
         click.get_current_context().obj["unhealthy"] = unhealthy
-        self.progress = (
-            plan_output.ProgressPrinter()
-        )  # the plan of a further stage replaces no other
+        # The plan of a further stage replaces no other.
+        self.progress = plan_output.ProgressPrinter()
 
 
 def print_ways_back(ctx: click.Context) -> None:

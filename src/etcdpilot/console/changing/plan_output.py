@@ -19,6 +19,7 @@ from etcdpilot.console.findings.status_output import quorum_text
 from etcdpilot.console.text import clean, indented, marked, more_about, terminal_width, wrapped
 from etcdpilot.libs.countdown import time_left
 from etcdpilot.model.advice import Command, Remedy
+from etcdpilot.model.etcd.etcd_option_table import OptionKind
 from etcdpilot.model.etcd.v2_api import ENABLE_V2
 from etcdpilot.model.next_step import ending_with_repair, first_repair
 from etcdpilot.model.plans import events
@@ -187,8 +188,6 @@ OPTION_LINE = re.compile(
 
 def option_value(known: Option, value: str | None) -> str:
     """Word a value of an option of etcd with its unit. None stands for its default."""
-    from etcdpilot.model.etcd.etcd_option_table import OptionKind
-
     if value is None and known.name != ENABLE_V2:  # its default depends on the release
         value = known.default
     if value is None:

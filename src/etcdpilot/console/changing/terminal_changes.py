@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import asyncio
 from copy import replace
 from typing import TYPE_CHECKING
 
@@ -34,7 +33,6 @@ def change_cluster(
     call: Invocation, cluster: Cluster, change: Change, question: Question
 ) -> ChangeOutcome:
     """Carry out a change after which the cluster matches its file, and print its new state."""
-    from etcdpilot.workflows.change.execute import execute
     from etcdpilot.workflows.change.final_checks import require_complete
 
     def show(outcome: ChangeOutcome) -> None:
@@ -53,7 +51,7 @@ def change_cluster(
             say(plan_output.CLIENTS_NEED_URLS)
 
     terminal = Terminal(question, call.format)
-    outcome = asyncio.run(execute(cluster, change, terminal, show))
+    outcome = terminal.carry_out(cluster, change, show)
     require_complete(outcome)
     return outcome
 
@@ -74,10 +72,8 @@ def maintain(
     call: Invocation, cluster: Cluster, change: Change, nothing: str = "Nothing to do."
 ) -> None:
     """Carry out a change that is not in the cluster file, and show the cluster's health."""
-    from etcdpilot.workflows.change.execute import execute
-
     terminal = Terminal(confirm_steps(yes=call.yes), call.format, nothing)
-    outcome = asyncio.run(execute(cluster, change, terminal))
+    outcome = terminal.carry_out(cluster, change)
     if call.prints_text and outcome.status is not None:
         click.echo(status_output.summary(outcome.status))
         newest = outcome.status.backups.newest if outcome.status.backups else None

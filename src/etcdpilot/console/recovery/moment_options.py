@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Any
 import click
 
 from etcdpilot.console.groups import flag
-from etcdpilot.console.selecting.cluster_selection import Callback
+from etcdpilot.console.selecting.invocation import Callback
 from etcdpilot.console.text import clean, columns, mark
 from etcdpilot.model.errors import SpecError
 from etcdpilot.model.json_values import to_json

@@ -21,9 +21,9 @@ import click
 from msgspec import Struct
 
 from etcdpilot.console.groups import OPENED_COPY
-from etcdpilot.console.selecting.cluster_selection import Callback, NoClusterFile, select_cluster
+from etcdpilot.console.selecting.cluster_selection import NoClusterFile, select_cluster
 from etcdpilot.console.selecting.endpoints import ClusterOptions
-from etcdpilot.console.selecting.invocation import Invocation
+from etcdpilot.console.selecting.invocation import Callback, Invocation
 from etcdpilot.console.text import clean
 from etcdpilot.files.atomic_writes import NO_ROOM
 from etcdpilot.model.advice import Command, Remedy

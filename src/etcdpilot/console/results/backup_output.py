@@ -17,7 +17,13 @@ from etcdpilot.console.documents import fields_of, line, plain
 from etcdpilot.console.text import clean, columns, mark, printable
 from etcdpilot.libs.key_value import KeyValue
 from etcdpilot.libs.snapshot.mvcc import OutOfRange, live_count, live_keys, read_revisions
-from etcdpilot.libs.snapshot.snapshot_diff import ChangeKind, KeyChange
+from etcdpilot.libs.snapshot.sizes import sizes_by_prefix
+from etcdpilot.libs.snapshot.snapshot_diff import (
+    ChangeKind,
+    KeyChange,
+    differences,
+    table_differences,
+)
 from etcdpilot.libs.snapshot.table_values import Tables
 from etcdpilot.libs.snapshot.tables import read_tables
 from etcdpilot.libs.snapshot.values import V2_ENDING, KeysCompared, Manifest, V2Copy, Verdict
@@ -318,8 +324,6 @@ def _pairs(database: BoltFile, wanted: Wanted) -> Iterator[KeyValue]:
 
 
 def _sizes(database: BoltFile, wanted: Wanted) -> Sequence[PrefixSize]:
-    from etcdpilot.libs.snapshot.sizes import sizes_by_prefix
-
     return sizes_by_prefix(database, depth=wanted.depth, prefix=wanted.prefix)[: wanted.limit]
 
 
@@ -404,8 +408,6 @@ class Difference:
     were any."""
 
     def __init__(self, before: BoltFile, after: BoltFile, prefix: bytes) -> None:
-        from etcdpilot.libs.snapshot.snapshot_diff import differences, table_differences
-
         self.changes = differences(before, after, prefix=prefix)
         self.tables = table_differences(before, after)
         self.counts = dict.fromkeys(ChangeKind, 0)

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+from collections.abc import Iterable
 from typing import TYPE_CHECKING
 
 import click
@@ -31,6 +32,10 @@ def installed_text(installed: Installed) -> str:
     return "\n".join([*lines, hint])
 
 
+def print_files(verb: str, files: Iterable[object]) -> None:
+    click.echo("\n".join(f"  {verb} {file}" for file in files))
+
+
 def print_document(done: TimerChange, **more: object) -> None:
     files = ("installed", "removed", "recorder", "recorder_removed", "exporter")
     others = ("edited", "cron_line", "covered_by", "lacks_recorder", "message_test")
@@ -52,7 +57,7 @@ def print_installed(call: Invocation, done: TimerChange, **more: object) -> None
         click.echo(
             "The new timer also takes the backups, so the timer for backups alone is removed:"
         )
-        click.echo("\n".join(f"  removed {file}" for file in done.removed))
+        print_files("removed", done.removed)
     if done.installed:
         say(installed_text(done.installed))
     print_recorder(done)
@@ -68,11 +73,11 @@ def print_recorder(done: TimerChange) -> None:
     if done.recorder:
         unit, sudo = done.recorder.timer, "sudo " if os.environ.get("SUDO_UID") else ""
         click.echo(f"{mark(True)} {unit} was started, to record every change")
-        click.echo("\n".join(f"  wrote {file}" for file in done.recorder.files))
+        print_files("wrote", done.recorder.files)
         click.echo(f"  Its log: {sudo}journalctl -u {unit}")
     if done.recorder_removed:
         click.echo("The cluster file has no `backup.stream`, so the recorder is removed:")
-        click.echo("\n".join(f"  removed {file}" for file in done.recorder_removed))
+        print_files("removed", done.recorder_removed)
     if done.lacks_recorder:
         advice = (
             "! Cron cannot keep the recorder for `backup.stream` running. Let a supervisor run:"
@@ -87,7 +92,7 @@ def print_exporter(installed: Installed | None, address: str) -> None:
         say(Remedy(advice, exporting), err=True)
         return
     click.echo(f"{mark(True)} {installed.timer} serves Prometheus at http://{address}")
-    click.echo("\n".join(f"  wrote {file}" for file in installed.files))
+    print_files("wrote", installed.files)
     say("  For its configuration: " + Command("monitor scrape"))
 
 
@@ -109,7 +114,7 @@ def print_removed(call: Invocation, done: TimerChange) -> None:
             + f", and delete this line if it is there:\n    {done.cron_line}"
         )
     if done.removed:
-        click.echo("\n".join(f"  removed {file}" for file in done.removed))
+        print_files("removed", done.removed)
     elif done.covered_by:
         say(
             Remedy(

@@ -1,14 +1,11 @@
-"""Selects the cluster of a command: -f, $ETCDPILOT_FILE, ./cluster.yaml or .etcdpilot/*. Also has
-the options -f, --state and -o, which most commands share."""
+"""Selects the cluster of a command: -f, $ETCDPILOT_FILE, ./cluster.yaml or .etcdpilot/*."""
 
 from __future__ import annotations
 
 import os
-from collections.abc import Callable
 from copy import replace
 from functools import partial
 from pathlib import Path
-from typing import Any
 
 from click import get_current_context
 
@@ -35,7 +32,6 @@ ONLY_LOOK = (
 )
 LOCAL_FOLDER = Path(".etcdpilot")
 RESOURCE = "etcdcluster/"  # what follows it in -f names an EtcdCluster in Kubernetes
-Callback = Callable[..., Any]
 
 
 class NoClusterFile(SpecError):

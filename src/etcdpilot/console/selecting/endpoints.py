@@ -155,14 +155,13 @@ def choose_cluster(file: str | None, state: str | None, external: ClusterOptions
 
 def first_cluster(file: str | None, state: str | None, external: ClusterOptions) -> Cluster:
     variables = from_variables(os.environ)
-    if external.pods.pods:
+    if external.is_named:
         select(external.selection(Selection()))
+    if external.pods.pods:
         return in_pods(external)
     if external.hosts.hosts:
-        select(external.selection(Selection()))
         return on_hosts(external)
     if external.endpoints:
-        select(external.selection(Selection()))
         return with_containers(external.completed(variables))
     if file is None:
         try:

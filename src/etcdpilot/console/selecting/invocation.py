@@ -14,7 +14,7 @@ from msgspec import Struct
 
 from etcdpilot.console.advice import FOR_PROGRAM, say, shown, ssh_option
 from etcdpilot.console.groups import flag
-from etcdpilot.console.selecting.cluster_selection import select_cluster
+from etcdpilot.console.selecting.cluster_selection import LOCAL_FOLDER, select_cluster
 from etcdpilot.console.selecting.endpoints import (
     PASSWORD,
     ClusterOptions,
@@ -79,6 +79,11 @@ class Invocation(Struct, frozen=True):
         """Return the cluster of the cluster file, also if options name another one."""
         cluster = select_cluster(self.file, self.state, needs_hosts=needs_hosts)
         return with_options(cluster, ClusterOptions())
+
+    def select_named(self, name: str | None) -> Cluster:
+        """Return the local cluster of this name, or without a name that of the cluster file."""
+        file = str(LOCAL_FOLDER / name / "cluster.yaml") if name else self.file
+        return select_cluster(file, self.state)
 
     def choose_cluster(self) -> Cluster:
         return choose_cluster(self.file, self.state, self.external)

@@ -1,11 +1,13 @@
 """Options that several commands have."""
 
-from functools import partial
+from functools import partial, wraps
+from pathlib import Path
+from typing import Any
 
 import click
 
 from etcdpilot.console.groups import flag
-from etcdpilot.console.selecting.invocation import Decorator, together
+from etcdpilot.console.selecting.invocation import Callback, Decorator, together
 
 TOOLS_HELP = "With --pods: an image with sh and GNU coreutils."
 TOOLS_IMAGE = click.option("--tools-image", default="", help=TOOLS_HELP)
@@ -17,10 +19,9 @@ TOOLS_FOR_COPIES = click.option(
     expose_value=False,
     callback=lambda context, _, image: context.meta.update(tools_image=image),
 )
-ALLOW_REDUCED_REDUNDANCY = click.option(
+ALLOW_REDUCED_REDUNDANCY = flag(
     "--allow-reduced-redundancy",
     "reduced_redundancy",
-    is_flag=True,
     help="Remove a healthy member before its replacement has joined. Lowers the fault tolerance meanwhile.",
 )
 
@@ -51,12 +52,38 @@ etcd_image_option = partial(click.option, "--etcd-image", "image", default="")
 ca_key_option = partial(click.option, "--ca-key", default="", metavar="FILE")
 
 
+def data_directory(text: str, *, must_exist: bool) -> Decorator:
+    """Add --data-dir with this help, and --wal-dir, which is refused without it."""
+
+    def checked(command: Callback) -> Callback:
+        @wraps(command)
+        def wrapped(**given: Any) -> Any:
+            if given["wal_dir"] and not given["data_dir"]:
+                raise click.UsageError("--wal-dir needs --data-dir.")
+            return command(**given)
+
+        return wrapped
+
+    folder = click.Path(exists=must_exist, file_okay=False, resolve_path=True)
+    return together(
+        click.option("--data-dir", type=folder, help=text),
+        click.option("--wal-dir", type=folder, help="With --data-dir: the member's separate WAL."),
+        checked,
+    )
+
+
 def yes_i_mean(text: str) -> Decorator:
     return click.option("--yes-i-mean", "meant", metavar="NAME", help=text)
 
 
 MEANT = yes_i_mean(
     "Confirm with the name of the cluster. Without this option, you are asked for it, unless the cluster is local."
+)
+CLIENT_FOLDER = click.option(
+    "--out",
+    type=click.Path(path_type=Path, readable=False),
+    metavar="DIR",
+    help="Where `pki client` wrote the files. Needed if NAME has several directories.",
 )
 KEY_PREFIX = click.option("--key-prefix", "prefix", default="", help="Only keys with this prefix.")
 

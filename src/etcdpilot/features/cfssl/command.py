@@ -25,6 +25,7 @@ from etcdpilot.console.selecting.invocation import together
 from etcdpilot.console.text import clean
 from etcdpilot.features.cfssl.cfssl_errors import CfsslError, CommandFailed
 from etcdpilot.files import user_files
+from etcdpilot.files.secret_files import keep_out_of_git
 from etcdpilot.files.user_files import UnreadableFile
 from etcdpilot.model.errors import SpecError
 from etcdpilot.model.inputs import CFSSL_JSON, PEM_FILE, InputKind
@@ -61,7 +62,6 @@ def in_cfssls_words(command: Command) -> Command:
 
     @functools.wraps(command)
     def wrapped(*arguments: Any, **options: Any) -> Any:
-
         try:
             return command(*arguments, **options)
         except CfsslError as error:
@@ -234,7 +234,6 @@ def hand_out(made: Output, bare: str) -> None:
 
 def write_files(files: Any) -> None:
     from etcdpilot.files.atomic_writes import write_private
-    from etcdpilot.files.secret_files import keep_out_of_git
 
     for file in files:
         try:

@@ -9,7 +9,14 @@ from click import get_current_context
 
 from etcdpilot import __version__
 from etcdpilot.console.selecting.cluster_selection import select_cluster
-from etcdpilot.features.confd.confd_settings import CommandLine, ConfdSettings
+from etcdpilot.features.confd.confd_log import ConfdLog
+from etcdpilot.features.confd.confd_settings import (
+    USAGE,
+    CommandLine,
+    ConfdSettings,
+    UsageError,
+    read_flags,
+)
 from etcdpilot.model.errors import EtcdpilotError, SpecError
 from etcdpilot.state.directory import StateFolder
 from etcdpilot.workflows.context.cluster import need_credentials
@@ -29,8 +36,6 @@ _OTHER_FOLDERS = ("cluster.yaml", ".etcdpilot")
 def confd(arguments: tuple[str, ...]) -> None:
     """Fill templates with values from etcd, and keep the files up to date. Takes confd's flags,
     such as -onetime or -watch."""
-    from etcdpilot.features.confd.confd_settings import USAGE, UsageError, read_flags
-
     try:
         line = read_flags(arguments)
     except UsageError as wrong:
@@ -47,7 +52,6 @@ def confd(arguments: tuple[str, ...]) -> None:
 def _run(line: CommandLine) -> int:
     import asyncio
 
-    from etcdpilot.features.confd.confd_log import ConfdLog
     from etcdpilot.features.confd.loops import one_line
     from etcdpilot.features.confd.program import run, settings_of
 

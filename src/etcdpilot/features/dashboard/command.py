@@ -19,6 +19,8 @@ from etcdpilot.console.groups import flag
 from etcdpilot.console.recovery.store_selection import decrypt_with
 from etcdpilot.console.selecting.endpoints import ClusterOptions, choose_cluster
 from etcdpilot.console.selecting.invocation import ENDPOINTS_ONLY, Invocation, shared
+from etcdpilot.features.dashboard.logins_and_sessions import Logins, free_port, running_server
+from etcdpilot.features.dashboard.news import News
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import MissingExtra, SpecError
 from etcdpilot.model.selection import Selection
@@ -26,8 +28,6 @@ from etcdpilot.workflows.context.cluster import Cluster
 
 if TYPE_CHECKING:
     from etcdpilot.features.dashboard.clusters import WatchedCluster
-    from etcdpilot.features.dashboard.logins_and_sessions import Logins
-    from etcdpilot.features.dashboard.news import News
 
 
 @click.command()
@@ -59,8 +59,6 @@ def dashboard(
     Prints a login link that works once. The dashboard only listens on this machine, and runs until
     Ctrl-C.
     """
-    from etcdpilot.features.dashboard.logins_and_sessions import Logins, free_port, running_server
-
     if new_link:
         click.echo(running_server(port).new_link())
         return
@@ -84,7 +82,6 @@ def dashboard(
 async def run(
     call: Invocation, files: tuple[str, ...], logins: Logins, *, allow_changes: bool
 ) -> None:
-    from etcdpilot.features.dashboard.news import News
     from etcdpilot.features.dashboard.server import Dashboard, serve
 
     news = News()

@@ -29,7 +29,9 @@ from etcdpilot.model.plans.saved_plans import plan_to_json, without_secrets
 from etcdpilot.state.runs import runs
 from etcdpilot.workflows.backup.restore_nonce import new_nonce, reserve_nonce
 from etcdpilot.workflows.change.execute import execute, preview
+from etcdpilot.workflows.change.final_checks import require_complete
 from etcdpilot.workflows.change.interface import Goal
+from etcdpilot.workflows.change.plan_loop import require_no_refusals
 
 if TYPE_CHECKING:
     from etcdpilot.features.dashboard.clusters import WatchedCluster
@@ -166,8 +168,6 @@ class Planner:
         return task
 
     async def _make(self, proposal: PlanForAction) -> None:
-        from etcdpilot.workflows.change.plan_loop import require_no_refusals
-
         reserve_nonce(proposal.nonce)
         revision = present_revision(self.cluster)
         try:
@@ -186,8 +186,6 @@ class Planner:
         asyncio.get_running_loop().call_soon(self.cluster.news.tell)  # once this task is done
 
     async def _carry_out(self, proposal: PlanForAction, dialog: Approving) -> None:
-        from etcdpilot.workflows.change.final_checks import require_complete
-
         proposal.error = None
         reserve_nonce(proposal.nonce)
         try:

@@ -14,9 +14,15 @@ from msgspec import Struct
 
 from etcdpilot.console.groups import flag
 from etcdpilot.console.recovery.store_selection import Finder
-from etcdpilot.console.selecting.cluster_selection import Callback
 from etcdpilot.console.selecting.endpoints import opened
-from etcdpilot.console.selecting.invocation import ENDPOINTS, FILE, OUTPUT, Invocation, shared
+from etcdpilot.console.selecting.invocation import (
+    ENDPOINTS,
+    FILE,
+    OUTPUT,
+    Callback,
+    Invocation,
+    shared,
+)
 from etcdpilot.console.selecting.tab_completion import complete_backups
 from etcdpilot.console.text import printable
 from etcdpilot.etcd.errors import Denied

@@ -12,8 +12,13 @@ import click
 
 from etcdpilot.console.groups import Verbs
 from etcdpilot.console.selecting.invocation import DRY_RUN, OUTPUT, Invocation, shared
+from etcdpilot.console.text import clean
+from etcdpilot.features.operator.agenda import RoundOrder
+from etcdpilot.files.permissions import make_private_directory
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import Refused, StalePlanError
+from etcdpilot.model.spec.resources import APPROVE, REQUEST
+from etcdpilot.state.directory import state_home
 from etcdpilot.workflows.context.dry_run import end_if_dry
 
 if TYPE_CHECKING:
@@ -134,12 +139,9 @@ def run(
     """
     import asyncio
 
-    from etcdpilot.features.operator.agenda import RoundOrder
     from etcdpilot.features.operator.metrics import OperatorMetrics, serve_metrics
     from etcdpilot.features.operator.supervisor import supervise
-    from etcdpilot.files.permissions import make_private_directory
     from etcdpilot.kube import api_factory
-    from etcdpilot.state.directory import state_home
 
     home = Path(folder).absolute() if folder else state_home() / "operator"
     make_private_directory(home, "The operator's directory")
@@ -165,7 +167,6 @@ def request(call: Invocation, resource: str, words: tuple[str, ...]) -> None:
     approved.
     """
     from etcdpilot.features.operator.requests import read_request
-    from etcdpilot.model.spec.resources import REQUEST
     from etcdpilot.workflows.context.resources import ETCD_CLUSTER, find_resource
 
     asked = f"{read_request(' '.join(words)).text} # {datetime.now(UTC):%Y-%m-%dT%H:%M:%SZ}"
@@ -194,7 +195,6 @@ def approve(call: Invocation, resource: str, digest: str | None) -> None:
     from etcdpilot.console.changing.dialog import confirm
     from etcdpilot.console.documents import fields_of
     from etcdpilot.features.operator.pending_plan import waiting_plan
-    from etcdpilot.model.spec.resources import APPROVE
     from etcdpilot.workflows.context.resources import ETCD_CLUSTER, find_resource
 
     api, name, found = find_resource(resource)
@@ -223,8 +223,6 @@ def approve(call: Invocation, resource: str, digest: str | None) -> None:
 
 
 def plan_text(approval: Approval) -> str:
-    from etcdpilot.console.text import clean
-
     lines = [f"Plan {approval.digest}: {approval.request}"]
     lines += [f"  {number:>2}. {step}" for number, step in enumerate(approval.steps, 1)]
     lines += [f"! {each}" for each in approval.warnings]

@@ -17,9 +17,12 @@ from etcdpilot.model.advice import Command
 from etcdpilot.model.errors import SpecError
 from etcdpilot.model.etcd.versions import Version
 from etcdpilot.model.state.rotation import PHASES
+from etcdpilot.releases.named_releases import shelf_of
 from etcdpilot.workflows.change import operations
 from etcdpilot.workflows.change.interface import Change, Goal
+from etcdpilot.workflows.change.new_passwords import with_new_passwords
 from etcdpilot.workflows.change.purposes import every_edit
+from etcdpilot.workflows.context.backup_stores import store_of
 
 if TYPE_CHECKING:
     from etcdpilot.workflows.context.cluster import Cluster
@@ -58,8 +61,6 @@ def apply(
     )
     if not new_password:
         return change
-    from etcdpilot.workflows.change.new_passwords import with_new_passwords
-
     return with_new_passwords(change, new_password)
 
 
@@ -118,7 +119,6 @@ def upgrade(
     show: Callable[[Sequence[Version]], None] = show_nothing,
 ) -> Change:
     from etcdpilot.planning.commands.v2_store_plan import V2Terms
-    from etcdpilot.releases.named_releases import shelf_of
     from etcdpilot.workflows.members.release_change import (
         complete_release,
         upgrade_through,
@@ -291,7 +291,6 @@ async def restore(
     from etcdpilot.workflows.backup.latest_on_members import opened_for_restore
     from etcdpilot.workflows.backup.restore import SnapshotFile, restoring, terms_for
     from etcdpilot.workflows.backup.restore_plans import RestoreOptions
-    from etcdpilot.workflows.context.backup_stores import store_of
     from etcdpilot.workflows.context.recorded_changes import chains_in
 
     options = RestoreOptions(lost=tuple(lost), keep_revisions=keep_revisions)
