@@ -173,6 +173,7 @@ class Command:
     ours: bool = True  # False: the first word is another program
     again: bool = False  # if the user has just run this verb, what they gave is repeated
     selects: bool = True  # False: it needs no cluster, such as for a backup in a file
+    final: bool = False  # only earlier releases set it, but it is a public name
     resumes: bool = False  # `apply`, or the running command if `apply` would not finish that
     actions: tuple[HandAction, ...] = field(default=(), compare=False)
 

@@ -22,13 +22,12 @@ class StoredCommand(Struct, frozen=True, tag_field="is", tag="Command"):
     ours: bool = True
     again: bool = False
     selects: bool = True
-    final: bool = False  # only earlier releases set it
+    final: bool = False
     resumes: bool = False
 
     @classmethod
     def of(cls, command: Command) -> StoredCommand:
-        names = set(cls.__struct_fields__) - {"final"}
-        return cls(**{name: getattr(command, name) for name in names})
+        return cls(**{name: getattr(command, name) for name in cls.__struct_fields__})
 
 
 class StoredRemedy(Struct, frozen=True, tag_field="is", tag="Remedy"):
