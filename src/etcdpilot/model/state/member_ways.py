@@ -11,23 +11,17 @@ By hand, a lost member rejoins as a voter instead, if the others are a quorum wi
 from __future__ import annotations
 
 from collections.abc import Iterable, Mapping
-from copy import replace
-from typing import TYPE_CHECKING
 
 from msgspec import Struct, field
 
 from etcdpilot.model.advice import Act, Advice, Command, Placeholder, Remedy, Word, instruct
 from etcdpilot.model.etcd.answers import MemberEntry
-from etcdpilot.model.etcd.capabilities import without_learners
 from etcdpilot.model.etcd.releases import OLDEST_LINE, OLDEST_TO_UPGRADE, lines_up_to
 from etcdpilot.model.etcd.versions import Version
 from etcdpilot.model.facts import Ailment, Fix
 from etcdpilot.model.spec.cluster import ClusterSpec, Directory
 from etcdpilot.model.spec.managers import Manager
 from etcdpilot.model.state.membership import Membership, MemberState, quorum_risk
-
-if TYPE_CHECKING:
-    from etcdpilot.model.plans.plans import PlanningInput
 
 UPGRADE_FIRST = "The upgrade comes first, because etcd before 3.4 has no learners."
 AS_VOTER = (
@@ -166,36 +160,3 @@ class MemberWays(Struct, frozen=True):
     def from_catalog(self, todo: Advice) -> Remedy:
         """Return the advice for an entry of the catalogue, which is written for any cluster."""
         return Remedy(todo).expanding(self.steps_for).replacing(self.manager.as_typed)
-
-
-def ways_for(inputs: PlanningInput) -> MemberWays:
-    """Return the ways of the cluster for which a plan is made."""
-    return MemberWays(inputs.wanted.manager, upgrade_first(inputs))
-
-
-def gone_for_good(inputs: PlanningInput) -> tuple[str, ...]:
-    """Name the cluster file's voters that are down, on a host that is unreachable or empty."""
-    hosts = inputs.observed.reachable
-    return tuple(
-        name
-        for name, state in inputs.observed.membership.states
-        if state is MemberState.DOWN
-        and name in inputs.wanted.names
-        and not (name in hosts and hosts[name].data.has_member)
-    )
-
-
-def upgrade_first(inputs: PlanningInput) -> UpgradeFirst | None:
-    """Return how to upgrade if a member's etcd is too old for learners (before 3.4), or None.
-
-    If no member answers, the release in the cluster file decides.
-    """
-    running = [status.version for status in inputs.observed.etcd.answers.values()]
-    oldest = without_learners(running or [str(inputs.wanted.version)])
-    return advice_for_release(oldest, inputs) if oldest else None
-
-
-def advice_for_release(oldest: Version, inputs: PlanningInput) -> UpgradeFirst:
-    """Gather what the advice to upgrade from this old release needs to know of the cluster."""
-    advice = UpgradeFirst.of(inputs.wanted, oldest, gone_for_good(inputs))
-    return replace(advice, members=inputs.observed.membership, entries=inputs.entries)

@@ -14,14 +14,10 @@ from etcdpilot.model.knowledge import Known
 from etcdpilot.model.member_refs import plain_name, retired
 from etcdpilot.model.plans.plans import PlannedStep, PlanningInput, Refusal
 from etcdpilot.model.sentences import listed
-from etcdpilot.model.state.member_ways import (
-    START_EMPTY,
-    UPGRADE_FIRST,
-    advice_for_release,
-    ways_for,
-)
+from etcdpilot.model.state.member_ways import START_EMPTY, UPGRADE_FIRST
 from etcdpilot.model.steps.member_steps import AddLearner, PromoteLearner, RemoveMember
 from etcdpilot.model.steps.steps import Step
+from etcdpilot.planning.checks.planned_ways import advice_for_release, ways_for
 from etcdpilot.planning.checks.proof import planned_steps
 from etcdpilot.planning.checks.running_releases import last_run_of
 

@@ -17,7 +17,7 @@ from etcdpilot.model.spec.certificates import Purpose
 from etcdpilot.model.spec.cluster import ClusterSpec
 from etcdpilot.model.spec.managers import Manager
 from etcdpilot.model.state.member_state import described, majority
-from etcdpilot.model.state.member_ways import MemberWays, UpgradeFirst, upgrade_first
+from etcdpilot.model.state.member_ways import MemberWays, UpgradeFirst
 from etcdpilot.model.state.membership import (
     Membership,
     MemberState,
@@ -32,6 +32,7 @@ from etcdpilot.model.steps.step_facts import Trait, has_step
 from etcdpilot.model.steps.steps import Step
 from etcdpilot.model.unreachable import NoAnswer
 from etcdpilot.planning.checks.adopted_checks import expired_originals, renewing_originals
+from etcdpilot.planning.checks.planned_ways import upgrade_first
 
 GET_CLOSER = Remedy(
     "Run this on a machine that reaches the client URL of every member, or pass a separate endpoint "

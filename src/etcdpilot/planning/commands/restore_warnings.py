@@ -11,9 +11,10 @@ from etcdpilot.model.reports.kept_copies import label_of, short_name, split_name
 from etcdpilot.model.reports.way_back import way_to_cancel
 from etcdpilot.model.sentences import listed
 from etcdpilot.model.spec.cluster import ClusterSpec
-from etcdpilot.model.state.member_ways import UPGRADE_FIRST, upgrade_first
+from etcdpilot.model.state.member_ways import UPGRADE_FIRST
 from etcdpilot.model.state.restore_record import V2_IS_MISSING, RestoreSource
 from etcdpilot.planning.checks.certificate_needs import authority_steps
+from etcdpilot.planning.checks.planned_ways import upgrade_first
 from etcdpilot.planning.checks.scattered import moved_members
 from etcdpilot.planning.checks.stops import with_deleted_data
 from etcdpilot.planning.checks.version_checks import serving_v2

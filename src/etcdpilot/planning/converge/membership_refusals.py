@@ -13,12 +13,12 @@ from etcdpilot.model.next_step import USE_REPAIR
 from etcdpilot.model.plans.plans import PlanningInput, Refusal
 from etcdpilot.model.spec.cluster import MemberSpec
 from etcdpilot.model.state.member_state import described, majority
-from etcdpilot.model.state.member_ways import ways_for
 from etcdpilot.model.state.membership import MemberState
 from etcdpilot.model.steps.member_steps import RemoveMember, StartLearner
 from etcdpilot.model.steps.steps import Step
 from etcdpilot.planning.checks.data_checks import lost_data, once_others_run
 from etcdpilot.planning.checks.ownership_checks import foreign_cluster_refusals
+from etcdpilot.planning.checks.planned_ways import ways_for
 from etcdpilot.planning.checks.proof import start_first
 from etcdpilot.planning.converge.member_changes import out_of_reach, replaces_on_same_host
 from etcdpilot.planning.converge.service_order import leaving_but_needed

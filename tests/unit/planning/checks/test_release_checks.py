@@ -9,7 +9,6 @@ from etcdpilot.model.etcd.releases import RECOMMENDED
 from etcdpilot.model.etcd.versions import Version
 from etcdpilot.model.knowledge import Known
 from etcdpilot.model.spec.cluster import HostKind
-from etcdpilot.model.state.member_ways import gone_for_good
 from etcdpilot.model.state.observation import StoredData
 from etcdpilot.model.state.recorded_state import LastRun
 from etcdpilot.model.steps.member_steps import AddLearner, RemoveMember
@@ -21,6 +20,7 @@ from etcdpilot.model.steps.release_steps import (
 )
 from etcdpilot.model.steps.steps import InstallBinaries, SaveSnapshot, StartMembers
 from etcdpilot.planning.checks import learner_checks, running_releases, version_checks
+from etcdpilot.planning.checks.planned_ways import gone_for_good
 from tests.unit.clusters import cluster, member
 from tests.unit.planning.checks.inputs import (
     ADOPTED,
