@@ -22,6 +22,7 @@ from etcdpilot.console.text import clean, mark, more_about, wrapped
 from etcdpilot.diagnosing.members.log_findings import side_notes
 from etcdpilot.diagnosing.summary.effects import effect_of, is_cause_unknown
 from etcdpilot.diagnosing.summary.five_questions import health_answers, is_data_uncompared
+from etcdpilot.diagnosing.wording.whole_logs import log_command
 from etcdpilot.model.advice import INDENT, Command, Part, Remedy
 from etcdpilot.model.code_names import NO_MEMBER_ANSWERS, NO_QUORUM
 from etcdpilot.model.edits import AccessEdit, FileEdit
@@ -144,7 +145,6 @@ def causes_first(groups: Sequence[FindingGroup], diagnosis: Diagnosis) -> list[F
 def evidence_texts(diagnosis: Diagnosis, findings: Sequence[str], *, details: bool) -> list[str]:
     """Word the blocks of evidence below these findings, and say if no rule knows the cause."""
     from etcdpilot.diagnosing.summary.evidence_blocks import member_blocks
-    from etcdpilot.diagnosing.wording.whole_logs import log_command
 
     if not details and diagnosis.findings and diagnosis.findings[0].is_intended:
         return []

@@ -7,7 +7,7 @@ from collections.abc import Iterator, Sequence
 from copy import replace
 
 from etcdpilot.diagnosing.cluster_state import CLUSTER, serving_apart, ways_of
-from etcdpilot.diagnosing.wording.option_edits import target_of
+from etcdpilot.diagnosing.wording.option_edits import restart_with, target_of
 from etcdpilot.libs.identifiers import as_hex, cluster_id
 from etcdpilot.model.advice import Act, Command, Remedy, instruct
 from etcdpilot.model.code_names import (
@@ -205,7 +205,6 @@ def alone_by_mistake(evidence: ClusterEvidence) -> Iterator[Finding]:
     if evidence.managed or len(evidence.installed) > 1 or len(copies) != 1:
         return
     from etcdpilot.diagnosing.members.option_risks import with_files  # `status` has to be quick
-    from etcdpilot.diagnosing.wording.option_edits import restart_with
 
     copy = copies[0]
     peers = with_files(evidence).get(copy.name, {}).get("initial-cluster", "")

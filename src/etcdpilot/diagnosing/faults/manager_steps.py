@@ -15,6 +15,7 @@ from etcdpilot.model.advice import Act, Command, Remedy
 from etcdpilot.model.edits import FileEdit, MemberEdit
 from etcdpilot.model.facts import DOWN, OBSTRUCTED, Fix
 from etcdpilot.model.reports.evidence import ClusterEvidence
+from etcdpilot.model.spec.embedded_etcd import K3s, Rancher
 from etcdpilot.model.spec.managers import Kubeadm
 
 if TYPE_CHECKING:
@@ -72,8 +73,6 @@ def unit_start(member: MemberView, evidence: ClusterEvidence, *, is_edited: bool
 
 def start(member: MemberView, evidence: ClusterEvidence) -> Command:
     """Return the command that starts a member. Without a quorum, a plain start would not return."""
-    from etcdpilot.model.spec.embedded_etcd import K3s, Rancher  # `status` has to be quick
-
     if evidence.managed:
         return DOWN.command
     if member.examination.unit.properties and (member.examination.runs or not member.is_supported):

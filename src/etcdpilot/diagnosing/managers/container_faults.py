@@ -79,8 +79,6 @@ def unhealthy_container(
 
 def with_etcdctl(member: InstalledMember, engine: Engine, evidence: ClusterEvidence) -> Fix:
     """Replace a check whose program the image lacks."""
-    from etcdpilot.lint.compose_service import ServiceKey
-
     words = health_command(member, engine)
     task = f"The image lacks that program. Change the check to `{' '.join(words)}`."
     if evidence.auth_enabled:

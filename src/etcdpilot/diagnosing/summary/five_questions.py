@@ -12,6 +12,7 @@ from etcdpilot.diagnosing.cluster_state import (
 )
 from etcdpilot.diagnosing.database.member_snapshot_rules import age_of, is_overdue
 from etcdpilot.diagnosing.database.past_data_rules import data_answer
+from etcdpilot.diagnosing.faults.start_faults import failed_members
 from etcdpilot.diagnosing.summary.reach_answers import clients_answer, restart_answer
 from etcdpilot.model.code_names import (
     BACKUP_STORE_MISSING,
@@ -163,8 +164,6 @@ def all_have_failed(evidence: ClusterEvidence) -> bool:
         return True
     if any(member.answers for member in evidence.members) or not evidence.starts:
         return False
-    from etcdpilot.diagnosing.faults.start_faults import failed_members
-
     examined = failed_members(evidence)
     known = (max(len(each.first_peers), len(each.data.stored)) for each in examined)
     are_all_seen = len(examined) >= max(len(evidence.members), *known)

@@ -105,8 +105,6 @@ def with_given_ca(here: CertificatesHere, own: TlsCredentials) -> CertificatesHe
 
     Only then is it known to be the members' CA for clients.
     """
-    from etcdpilot.pki.certificate_parser import chain_or_nothing
-
     if not (own.ca and own.certificate and chain_or_nothing(own.certificate, own.ca)):
         return here
     consumers = (replace(each, authorities=(own.ca,)) for each in here.of_consumers)

@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING, NamedTuple
 
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import SpecError
+from etcdpilot.model.reports.member_blocks import block_lines
 from etcdpilot.model.sentences import listed
 from etcdpilot.model.state.installed import InstalledMember, MachineAccess
 from etcdpilot.observing.installed.etcd_processes import running_etcds
@@ -27,8 +28,6 @@ class EmptySearch(NamedTuple):
     @property
     def evidence(self) -> Remedy:
         """Word the failed units and containers that may be etcd."""
-        from etcdpilot.model.reports.member_blocks import block_lines
-
         now = datetime.now(UTC)
         return Remedy(*(line for each in self.lookalikes for line in block_lines(each, now)))
 

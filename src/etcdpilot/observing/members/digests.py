@@ -43,6 +43,7 @@ from etcdpilot.model.etcd.comparison import (
     differences,
     is_quick_to_hash,
 )
+from etcdpilot.model.etcd.space import seconds_for
 from etcdpilot.model.knowledge import Known, Unknown, known_values
 from etcdpilot.model.reports.progress import DownloadProgress, report
 from etcdpilot.model.unreachable import NoAnswer
@@ -172,8 +173,6 @@ async def hashes_at_one_revision(
 
 async def etcds_hashes(members: Mapping[str, AnsweringMember], within: float) -> Digests | None:
     """None if they cannot be compared: after a compaction meanwhile, or with etcd before 3.3."""
-    from etcdpilot.model.etcd.space import seconds_for
-
     revision = min(each.status.revision for each in members.values())
     # For the revision of a compaction, etcd returns the hash that it stored then. 0 avoids that.
     is_idle = all(each.status.revision == revision for each in members.values())

@@ -21,6 +21,7 @@ from etcdpilot.model.reports.evidence import Inquiry, MemberEvidence, MemberMetr
 from etcdpilot.model.state.member_state import Port
 from etcdpilot.model.state.observation import OfFormerCluster
 from etcdpilot.model.unreachable import NoAnswer
+from etcdpilot.observing.members.entrance_probes import classify_endpoint
 from etcdpilot.observing.members.member_status import ANSWER_SECONDS, CROSSINGS, time_to_answer
 from etcdpilot.observing.members.signs import Hosts, first_inquiry, with_reported_signs
 
@@ -175,8 +176,6 @@ async def entrances_of(
     names = [name for name, each in connection.endpoints.items() if each.is_entrance]
     if not names:
         return ()
-    from etcdpilot.observing.members.entrance_probes import classify_endpoint
-
     within = time_to_answer(connection, ANSWER_SECONDS)
     entrances = await asyncio.gather(
         *(classify_endpoint(connection, name, observed.members, within) for name in names)

@@ -22,16 +22,26 @@ from etcdpilot.model.state.auth_differences import AuthDifferences, auth_differe
 from etcdpilot.model.state.installed import FileRole, StartFile
 from etcdpilot.model.state.observation import EtcdObservation, Observation
 from etcdpilot.model.state.operations import OperationKind
+from etcdpilot.observing.members.etcd_users import ask_whether_enabled, with_other_passwords
 from etcdpilot.observing.members.signs import first_inquiry, membership
 from etcdpilot.observing.members.silent_members import without_waiting_again
+from etcdpilot.planning.checks.data_checks import missing_or_old_data
 from etcdpilot.planning.checks.file_differences import lasting_lines, setting_lines
+from etcdpilot.planning.checks.general_checks import OptOuts, plan_of
 from etcdpilot.planning.checks.stopped import stopped_members
 from etcdpilot.planning.commands.open_operations import operation_refusals
+from etcdpilot.planning.commands.rotation_plan import lacks_backup_of_new_cas
+from etcdpilot.planning.converge.new_cluster import hardware_shortcomings
+from etcdpilot.planning.converge.revocation_changes import list_faults
+from etcdpilot.planning.converge.snapshot_timers import missing_snapshots, refused_snapshots
+from etcdpilot.planning.converge.watch_restarts import open_watches
+from etcdpilot.releases.local_binaries import has_own_directory
 from etcdpilot.rendering.process_options import options_in_force
 from etcdpilot.state.journal import unfinished_step
 from etcdpilot.state.restores import last_restore
 from etcdpilot.state.runs import runs, stopped_by_down
 from etcdpilot.workflows.change.lost_hosts import notice_returns
+from etcdpilot.workflows.change.open_operations import binding_operations
 from etcdpilot.workflows.change.planning_input import with_doubtful_data, with_users_observed
 from etcdpilot.workflows.change.revocation_records import with_whole_list
 from etcdpilot.workflows.doctor.look import Look, ObservedHosts
@@ -100,17 +110,8 @@ def desired_state(
     The result has the plan that `apply` would make, unfinished operations, lost data and drift.
     While a `destroy` or the takeover of a chart is open, the plan has only the refusal for that.
     """
-    from etcdpilot.planning.checks.data_checks import missing_or_old_data
-    from etcdpilot.planning.checks.general_checks import OptOuts, plan_of
     from etcdpilot.planning.commands.apply import plan as apply_plan
-    from etcdpilot.planning.commands.rotation_plan import lacks_backup_of_new_cas
-    from etcdpilot.planning.converge.new_cluster import hardware_shortcomings
-    from etcdpilot.planning.converge.revocation_changes import list_faults
-    from etcdpilot.planning.converge.snapshot_timers import missing_snapshots, refused_snapshots
-    from etcdpilot.planning.converge.watch_restarts import open_watches
-    from etcdpilot.releases.local_binaries import has_own_directory
     from etcdpilot.state.restores import begun
-    from etcdpilot.workflows.change.open_operations import binding_operations
 
     unfinished = unfinished_step(context.state)
     run = next(runs(context.state.root, 1), None)
@@ -158,8 +159,6 @@ def drift_of_places(inputs: PlanningInput) -> Iterator[tuple[str, str, str, str]
 
     Each item is the member, the variable, its value on the host, and the wanted value.
     """
-    from etcdpilot.planning.checks.file_differences import setting_lines
-
     for member, host in inputs.observed.with_hosts(inputs.wanted.members):
         for file in inputs.files[member.name]:
             actual = host.file(file.path)
@@ -175,8 +174,6 @@ async def compare_auth(context: ClusterContext, inputs: PlanningInput) -> AuthDi
     If the users could not be read, it compares only whether authentication is enabled. If that
     cannot be asked either, as without a quorum, the result is None too.
     """
-    from etcdpilot.observing.members.etcd_users import ask_whether_enabled, with_other_passwords
-
     wanted, users, connection = context.wanted, inputs.observed.users, context.connection
     if isinstance(users, Known):
         others = await with_other_passwords(wanted, users.value, connection, context.state)

@@ -29,6 +29,13 @@ from etcdpilot.observing.certificates.member_hosts import look_at_hosts
 from etcdpilot.observing.installed.local_consumers import with_consumers
 from etcdpilot.observing.pods.pod_reports import look_at_pods
 from etcdpilot.observing.recorded_state import remember
+from etcdpilot.observing.starts.logged_causes import (
+    Outlook,
+    etcds_own,
+    explained,
+    for_member,
+    words_of,
+)
 from etcdpilot.platforms.member_files import all_files
 from etcdpilot.platforms.registry import platform_of
 from etcdpilot.rendering.certificate_files import with_lists_to_read
@@ -168,13 +175,6 @@ def with_cause(name: str, host: Known[HostObservation] | Unknown) -> HostEvidenc
     if host.value.process is not None:
         return HostEvidence(name, host)
     from etcdpilot.observing.starts.log_endings import last_run
-    from etcdpilot.observing.starts.logged_causes import (
-        Outlook,
-        etcds_own,
-        explained,
-        for_member,
-        words_of,
-    )
 
     lines = etcds_own(last_run(host.value.service.log_tail))
     own_lines = [line for line in lines if not ABOUT_OTHERS.search(words_of(line))]

@@ -14,6 +14,8 @@ from pathlib import Path
 
 from etcdpilot.applying.health import is_shared, prove
 from etcdpilot.backups.interface import StoreFailed
+from etcdpilot.backups.stream.point_in_time import rebuilt
+from etcdpilot.backups.stream.recorded_moments import locate
 from etcdpilot.backups.verification import judge, snapshot_named
 from etcdpilot.diagnosing.summary.upkeep_result import doctor_result
 from etcdpilot.files.growing_logs import trim_log
@@ -46,6 +48,7 @@ from etcdpilot.workflows.change.abandoned_restores import clear_up_after_restore
 from etcdpilot.workflows.change.outdated_copies import is_tracked
 from etcdpilot.workflows.context.backup_stores import store_of
 from etcdpilot.workflows.context.dry_run import IS_DRY_RUN, DryRunEnded
+from etcdpilot.workflows.context.recorded_changes import chains_in
 from etcdpilot.workflows.doctor.past_data_probes import note_losses
 from etcdpilot.workflows.upkeep.backup_warnings import store_warnings, unfinished_work
 from etcdpilot.workflows.upkeep.certificate_task import renew_certificates
@@ -231,10 +234,7 @@ async def restore_a_backup(cluster: MaintainedCluster) -> TaskResult:
 
 async def drill(cluster: MaintainedCluster, *, has_chain: bool) -> TaskResult:
     from etcdpilot.backups.catalogue import backups, mark_proved
-    from etcdpilot.backups.stream.point_in_time import rebuilt
-    from etcdpilot.backups.stream.recorded_moments import locate
     from etcdpilot.workflows.backup.backups import restore_as_test
-    from etcdpilot.workflows.context.recorded_changes import chains_in
 
     store = store_of(cluster.wanted, cluster.root)
     if store.keyring.settings.encrypt_to and not store.keyring.identities():
