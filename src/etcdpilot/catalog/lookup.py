@@ -164,9 +164,9 @@ class Match(Struct, frozen=True):
     @property
     def options(self) -> tuple[str, ...]:
         """The options that the message names, and then those of its entry."""
-        from etcdpilot.model.etcd.etcd_options import option  # not part of the client
+        from etcdpilot.model.etcd.etcd_options import option, option_name  # not part of the client
 
-        names = (x.removeprefix("ETCD_").lower().replace("_", "-") for x in self.values)
+        names = map(option_name, self.values)
         return tuple(dict.fromkeys((*filter(option, names), *self.entry.options)))
 
 

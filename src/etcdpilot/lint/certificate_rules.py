@@ -3,6 +3,7 @@
 import json
 import re
 from collections.abc import Iterator
+from posixpath import basename
 
 from msgspec import Struct
 from yaml import Node
@@ -45,7 +46,7 @@ def certificate_findings(texts: Texts) -> Iterator[LintFinding]:
     """Requests and configurations are checked with each other, and with the members."""
     requests: list[Request] = []
     policies: list[tuple[Fragment, Node]] = []
-    calls = ([word.text.rpartition("/")[2] for word in each.words] for each in texts.commands)
+    calls = ([basename(word.text) for word in each.words] for each in texts.commands)
     initial = {word for words in calls if "-initca" in words for word in words if word}
     for fragment in texts.fragments:
         if fragment.kind is not FragmentKind.CFSSL:
@@ -100,7 +101,7 @@ def subjects(fragment: Fragment, node: Node) -> Iterator[LintFinding]:
 
 def is_authority(fragment: Fragment, node: Node, initial: set[str]) -> bool:
     """It says so, is called so, or is used so: `cfssl gencert -initca FILE`."""
-    name = fragment.path.rpartition("/")[2]
+    name = basename(fragment.path)
     return child(node, "ca") is not None or name.startswith(("ca-csr", "ca.")) or name in initial
 
 

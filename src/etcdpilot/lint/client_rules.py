@@ -8,7 +8,7 @@ from itertools import takewhile
 from etcdpilot.lint.checked_releases import Releases, failing, named
 from etcdpilot.lint.etcd_starts import ShellCommand
 from etcdpilot.lint.shell_commands import Word
-from etcdpilot.lint.texts import Edit, LintFinding, Place
+from etcdpilot.lint.texts import Edit, LintFinding
 from etcdpilot.model.findings import Severity
 from etcdpilot.model.sentences import listed
 
@@ -90,20 +90,20 @@ def old_api(command: ShellCommand, verb: Word | None) -> Iterator[LintFinding]:
         name = word.text.partition("=")[0]
         if name in OLD_FLAGS:
             old.append(name)
-            place = command.fragment.place(word.start, word.end).part(name)
+            place = command.place(word).part(name)
             edits.append(Edit(place, OLD_FLAGS[name]))
     if verb and verb.text in OLD_COMMANDS:
         new = OLD_COMMANDS[verb.text]
         if "--prefix" in [edit.text for edit in edits]:
             new = new.replace(" --prefix", "")
         old.append(verb.text)
-        edits.append(Edit(command.fragment.place(verb.start, verb.end), new))
+        edits.append(Edit(command.place(verb), new))
         names = {word.text.partition("=")[0] for word in words}
         gone = tuple(flag for flag in GONE_FLAGS if flag in names)
     for word in command.command.assignments:
         if word.text == "ETCDCTL_API=2":
             old.insert(0, word.text)
-            edits.append(Edit(command.fragment.place(word.start, word.end), "ETCDCTL_API=3"))
+            edits.append(Edit(command.place(word), "ETCDCTL_API=3"))
     if not old:
         return
     first = min(edits, key=lambda edit: edit.place.start).place
@@ -137,7 +137,7 @@ def variables_and_flags(command: ShellCommand) -> Iterator[LintFinding]:
             word = next(each for each in command.words if each.text.startswith(flag))
             yield LintFinding(
                 "LINT-003",
-                command.fragment.place(word.start, word.end),
+                command.place(word),
                 flag,
                 f"is also set by the variable {name}",
                 "etcdctl stops with: conflicting environment variable is shadowed by corresponding command-line flag.",
@@ -159,7 +159,7 @@ def unknown_command(command: ShellCommand, verb: Word) -> Iterator[LintFinding]:
         if not close:
             return
         meant = close[0]
-    place = command.fragment.place(verb.start, verb.end)
+    place = command.place(verb)
     yield LintFinding("LINT-008", place, text, "is not a command of etcdctl").writing(meant)
 
 
@@ -170,7 +170,7 @@ def old_arguments(command: ShellCommand, verb: Word) -> Iterator[LintFinding]:
         return
     url = next((word for word in words[2:] if re.match(r"https?://", word.text)), None)
     if url is not None and words[words.index(url) - 1].text not in ("--peer-urls", *WITH_VALUE):
-        place = command.fragment.place(url.start, url.end)
+        place = command.place(url)
         yield LintFinding(
             "LINT-007",
             place,
@@ -178,7 +178,7 @@ def old_arguments(command: ShellCommand, verb: Word) -> Iterator[LintFinding]:
             "has the URL as a separate word, as the old v2 API wanted it",
             "etcdctl stops with an error since 3.4.",
             f"Write --peer-urls={url.text}.",
-            edits=(Edit(Place(place.document, place.start, place.start), "--peer-urls="),),
+            edits=(Edit(place.before, "--peer-urls="),),
         )
 
 
@@ -186,7 +186,7 @@ def snapshots(command: ShellCommand, verb: Word, releases: Releases) -> Iterator
     """Snapshots are restored by etcdutl, and only with the whole list of members."""
     words = [word.text for word in command.words[command.words.index(verb) :]]
     flags = {word.partition("=")[0] for word in words}
-    place = command.fragment.place(command.words[0].start, command.words[0].end)
+    place = command.place(command.words[0])
     if words[:2] in (["snapshot", "restore"], ["snapshot", "status"]):
         bad = failing(releases, lambda release: release.line < (3, 6))
         if bad and command.program == "etcdctl":
@@ -216,7 +216,7 @@ def split_values(command: ShellCommand, verb: Word) -> Iterator[LintFinding]:
     """A shell takes braces with a comma apart, and removes the quotes."""
     for word in command.words[command.words.index(verb) + 1 :]:
         if verb.text in ("put", "set") and word.has_braces:
-            place = command.fragment.place(word.start, word.end)
+            place = command.place(word)
             what = "has a value in braces without quotes around it"
             why = "The shell makes several words of it, and etcdctl stores only the first."
             yield LintFinding("LINT-008", place, verb.text, what, why).writing(f"'{place.text}'")
@@ -228,7 +228,7 @@ def kubernetes_keys(command: ShellCommand, verb: Word) -> Iterator[LintFinding]:
         found = re.match(r"/registry([a-z]+)(/.*|$)", word.text)
         close = get_close_matches(found[1], KUBERNETES_KEYS, n=1, cutoff=0.8) if found else []
         if found and close:
-            place = command.fragment.place(word.start, word.end)
+            place = command.place(word)
             meant = f"/registry/{close[0]}{found[2]}"
             yield LintFinding(
                 "LINT-008",

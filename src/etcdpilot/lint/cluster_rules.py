@@ -7,7 +7,7 @@ from urllib.parse import urlsplit
 
 from etcdpilot.catalog.lookup import stops_with
 from etcdpilot.lint.checked_releases import Releases, failing, named
-from etcdpilot.lint.start_settings import EtcdStart, Setting, SettingSource
+from etcdpilot.lint.start_settings import EtcdStart, Setting
 from etcdpilot.lint.texts import Correction, Edit, LintFinding
 from etcdpilot.model.addresses import bracketed, is_address
 from etcdpilot.model.advice import Act, instruct
@@ -323,7 +323,7 @@ def data_directory(start: EtcdStart, releases: Releases) -> Iterator[LintFinding
     is_cluster = start.find("listen-peer-urls") or start.find("initial-cluster")
     if setting or not is_cluster or start.find("config-file"):
         return
-    if start.is_complete or (not start.is_service and _has_flags(start)):
+    if start.is_complete or (not start.is_service and start.flags):
         name = start.value("name") or "default"
         yield LintFinding(
             "LINT-006",
@@ -338,10 +338,6 @@ def data_directory(start: EtcdStart, releases: Releases) -> Iterator[LintFinding
             ),
             severity=Severity.WARNING,
         )
-
-
-def _has_flags(start: EtcdStart) -> bool:
-    return any(each.source is SettingSource.FLAG for each in start.settings)
 
 
 def missing_certificates(start: EtcdStart, releases: Releases) -> Iterator[LintFinding]:

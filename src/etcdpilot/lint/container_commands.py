@@ -4,6 +4,7 @@ import re
 from collections.abc import Iterator, Sequence
 from copy import replace
 from itertools import pairwise
+from posixpath import basename
 
 from msgspec import Struct
 from yaml import MappingNode, Node, ScalarNode
@@ -134,7 +135,7 @@ def runs_its_own_etcd(image: str, words: Sequence[Word], variables: Sequence[Set
 
 def script_of(words: Sequence[Word]) -> Word | None:
     """The word after `sh -c`, also after `bash -ec` and `sh -e -c`."""
-    if not words or words[0].text.rpartition("/")[2] not in SHELLS:
+    if not words or basename(words[0].text) not in SHELLS:
         return None
     for before, word in pairwise(words[1:]):
         if re.fullmatch(r"-[a-z]*c", before.text):
@@ -214,7 +215,7 @@ class ContainerRun(Struct, frozen=True):
 
 
 def container_run(fragment: Fragment, words: Sequence[Word]) -> ContainerRun | None:
-    is_engine = len(words) >= 3 and words[0].text.rpartition("/")[2] in RUNTIMES
+    is_engine = len(words) >= 3 and basename(words[0].text) in RUNTIMES
     if not is_engine or words[1].text not in ("run", "create", "exec"):
         return None
     at, variables, is_complete = 2, [], words[1].text != "exec"

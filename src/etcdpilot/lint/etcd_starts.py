@@ -7,6 +7,7 @@ from contextlib import suppress
 from copy import replace
 from dataclasses import dataclass, field
 from itertools import dropwhile
+from posixpath import basename
 
 from msgspec import Struct
 from yaml import Node, ScalarNode
@@ -20,9 +21,9 @@ from etcdpilot.lint.container_commands import (
     script_of,
 )
 from etcdpilot.lint.fragments import IN_YAML, Fragment, FragmentKind, fragments, kind_of_text
-from etcdpilot.lint.shell_commands import Scanner, ScriptCommand, Word, commands_in
-from etcdpilot.lint.start_settings import OF_MEMBERS, EtcdStart, Setting, SettingSource, flags_in
-from etcdpilot.lint.texts import Document, Statement
+from etcdpilot.lint.shell_commands import ScriptCommand, Word, commands_in
+from etcdpilot.lint.start_settings import OF_MEMBERS, EtcdStart, Setting, flags_in
+from etcdpilot.lint.texts import Document, Place, Statement
 from etcdpilot.lint.unit_lines import (
     Unit,
     assignment,
@@ -105,7 +106,10 @@ class ShellCommand(Struct, frozen=True):
 
     @property
     def program(self) -> str:
-        return self.words[0].text.rpartition("/")[2] if self.words else ""
+        return basename(self.words[0].text) if self.words else ""
+
+    def place(self, word: Word) -> Place:
+        return self.fragment.place(word.start, word.end)
 
 
 @dataclass(slots=True)
@@ -157,8 +161,7 @@ def read(documents: Sequence[Document], kinds: Mapping[str, FragmentKind] | None
                 found.units.append(unit)
                 read_service(unit, files, found)
             case FragmentKind.SHELL:
-                scanner = Scanner(fragment.text, fragment.start, fragment.end)
-                read_script(fragment, scanner.commands(), found)
+                read_script(fragment, fragment.commands(), found)
             case FragmentKind.POD | FragmentKind.COMPOSE:
                 read_containers(fragment, files, found)
             case FragmentKind.ENVIRONMENT:
@@ -178,14 +181,14 @@ class EnvironmentFiles:
         self._unnamed: dict[Document, Fragment] = {}
         for each in others:
             if each.kind is FragmentKind.ENVIRONMENT and each.path:
-                self._by_name[each.path.rpartition("/")[2]].append(each)
+                self._by_name[basename(each.path)].append(each)
             elif each.kind is FragmentKind.ENVIRONMENT and "ETCD_LISTEN_" in each.own_text:
                 self._unnamed.setdefault(each.document, each)
 
     def find(self, path: str, reader: Fragment) -> Fragment | None:
         """The one with that path, or with the same name in another directory. A guide often shows
         the variables in a block, and says only in the text around it where they belong."""
-        named = self._by_name.get(path.rpartition("/")[2], [])
+        named = self._by_name.get(basename(path), [])
         exact = next((each for each in named if each.path.endswith(path)), None)
         unnamed = self._unnamed.get(reader.document) if reader.is_example else None
         return exact or next(iter(named), unnamed)
@@ -352,7 +355,7 @@ def read_containers(fragment: Fragment, files: EnvironmentFiles, found: Texts) -
 
 
 def as_list_item(setting: Setting) -> Setting:
-    if setting.source is not SettingSource.FLAG:
+    if not setting.is_flag:
         return setting
     return replace(setting, whole=with_separator(setting.place))
 
@@ -440,8 +443,7 @@ def unwrapped(words: Sequence[Word]) -> tuple[Word, ...]:
     """Without `sudo`, `nohup` and variables before the program."""
     at = 0
     while at < len(words) and (
-        words[at].text.rpartition("/")[2] in WRAPPERS
-        or (at > 0 and re.match(r"-|\w+=", words[at].text))
+        basename(words[at].text) in WRAPPERS or (at > 0 and re.match(r"-|\w+=", words[at].text))
     ):
         at += 2 if words[at].text in WITH_VALUE else 1
     return tuple(words[at:])

@@ -8,9 +8,10 @@ from collections.abc import Iterator
 from dataclasses import dataclass, field
 from enum import Enum
 from functools import cached_property
+from posixpath import basename
 
 from etcdpilot.libs.systemd_files import LINE_OF_VARIABLES as LINE_OF_VARIABLES
-from etcdpilot.lint.shell_commands import Heredoc, Scanner
+from etcdpilot.lint.shell_commands import Heredoc, Scanner, ScriptCommand
 from etcdpilot.lint.texts import Document, Place, blank, masked, without_template_suffix
 from etcdpilot.model.etcd.etcd_options import option
 
@@ -53,6 +54,9 @@ class Fragment:
 
     def place(self, start: int, end: int) -> Place:
         return Place(self.document, start, end)
+
+    def commands(self) -> Iterator[ScriptCommand]:
+        return Scanner(self.text, self.start, self.end).commands()
 
 
 SECTION = re.compile(r"^[ \t]*\[(?:Unit|Service|Install)\][ \t]*$", re.MULTILINE)
@@ -111,7 +115,7 @@ class Views:
 
 
 def is_procfile(path: str) -> bool:
-    return path.rpartition("/")[2].startswith("Procfile")
+    return basename(path).startswith("Procfile")
 
 
 def fragments(document: Document, kind: FragmentKind | None = None) -> tuple[Fragment, ...]:

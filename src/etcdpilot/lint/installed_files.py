@@ -8,6 +8,7 @@ import shlex
 from collections.abc import Iterator, Mapping, Sequence
 from copy import replace
 from itertools import dropwhile
+from posixpath import basename
 
 from etcdpilot.lint.etcd_starts import (
     KEYWORDS,
@@ -23,7 +24,7 @@ from etcdpilot.lint.etcd_starts import (
     without_shell,
 )
 from etcdpilot.lint.fragments import IN_YAML, Fragment, FragmentKind
-from etcdpilot.lint.shell_commands import Scanner, ScriptCommand, Word
+from etcdpilot.lint.shell_commands import ScriptCommand, Word
 from etcdpilot.lint.start_settings import (
     REFERENCE,
     EtcdStart,
@@ -32,7 +33,7 @@ from etcdpilot.lint.start_settings import (
     known,
     replaced,
 )
-from etcdpilot.lint.texts import Document, Edit, Place, Statement, edited
+from etcdpilot.lint.texts import Document, Edit, Place, Statement, blank, edited
 from etcdpilot.lint.unit_lines import assignment, assignments, words_at
 from etcdpilot.lint.yaml_files import config_key, config_value
 from etcdpilot.model.state.installed import FileRole, StartFile
@@ -106,7 +107,7 @@ class MemberFiles:
 
     def _addition(self, start: EtcdStart, name: str, value: str) -> Sequence[Edit]:
         """Write it as most options are. Environment files override the variables of a unit."""
-        flags = [each for each in start.settings if each.source is SettingSource.FLAG]
+        flags = start.flags
         if start.service and start.settings and not start.adding(name, value):
             return [_beside((flags or start.settings)[-1], name, value)]
         if start.fragment.kind is FragmentKind.SHELL:
@@ -125,7 +126,7 @@ class MemberFiles:
 
 def _beside(model: Setting, name: str, value: str) -> Edit:
     """Add an option to a service of Compose, in the form of another one."""
-    if model.source is SettingSource.FLAG:
+    if model.is_flag:
         return Edit(model.place, f"{model.place.text} --{name}={value}")
     indent = re.split("[^ -]", model.place.whole_lines.text)[0]
     assignment = f"={value}" if "-" in indent else f": {json.dumps(value)}"
@@ -153,7 +154,7 @@ def _replacement(start: EtcdStart, setting: Setting, value: str) -> Edit:
 def _shell_replacement(setting: Setting, value: str) -> Edit:
     """supervisord separates its variables with commas, unless they are in quotes."""
     is_literal = setting.value and setting.value_place.text == setting.value
-    is_quoted = setting.source is SettingSource.FLAG or setting.place.text.endswith(("'", '"'))
+    is_quoted = setting.is_flag or setting.place.text.endswith(("'", '"'))
     is_plain = shlex.quote(value) == value
     if is_literal and is_plain and (is_quoted or "," not in value):
         return setting.with_value(value)
@@ -187,7 +188,7 @@ def _line_after(place: Place, line: str) -> Edit:
 
 def read_program(texts: Texts, document: Document, program: str) -> None:
     """Make the `command` of a program of supervisord the only command of the texts."""
-    text = re.sub(r"(?m)(?<!\S)[;#].*", lambda comment: " " * len(comment[0]), document.text)
+    text = re.sub(r"(?m)(?<!\S)[;#].*", lambda comment: blank(comment[0]), document.text)
     section = re.search(rf"(?ms)^\[program:{re.escape(program)}\].*?(?=^\[|\Z)", text)
     texts.commands = []
     if section is None:
@@ -250,7 +251,7 @@ class ScriptSettings:
         self.exports_all = "set -a" in outer.fragment.own_text
 
     def starts(self, fragment: Fragment) -> Iterator[ShellCommand]:
-        for written in Scanner(fragment.text, fragment.start, fragment.end).commands():
+        for written in fragment.commands():
             command = ScriptCommand(tuple(dropwhile(lambda x: x.text in KEYWORDS, written.words)))
             own = command.assignments
             words = unwrapped(command.words[len(own) :])
@@ -273,8 +274,8 @@ class ScriptSettings:
 
     def take(self, words: list[str]) -> Fragment | None:
         """Return the next script, if this command calls or sources it."""
-        names = {word.rpartition("/")[2] for word in words[:2]}
-        is_next = self.unread and self.unread[0].path.rpartition("/")[2] in names
+        names = {basename(word) for word in words[:2]}
+        is_next = self.unread and basename(self.unread[0].path) in names
         return self.unread.pop(0) if is_next else None
 
     def value(self, text: str) -> str | None:

@@ -18,7 +18,6 @@ from etcdpilot.lint.client_rules import client_findings
 from etcdpilot.lint.etcd_starts import Texts, read
 from etcdpilot.lint.fragments import Fragment, FragmentKind
 from etcdpilot.lint.pod_rules import pod_findings
-from etcdpilot.lint.shell_commands import Scanner
 from etcdpilot.lint.shell_rules import shell_findings
 from etcdpilot.lint.start_rules import documents_of, releases_for, service_findings
 from etcdpilot.lint.start_settings import Setting, SettingSource
@@ -36,7 +35,7 @@ from etcdpilot.lint.texts import (
 from etcdpilot.lint.unit_lines import command_words, read_unit, variables_in
 from etcdpilot.lint.yaml_files import BrokenYamlError, items, parse, place_of, scalar
 from etcdpilot.model.errors import NamedRefusal
-from etcdpilot.model.etcd.etcd_options import option
+from etcdpilot.model.etcd.etcd_options import option, option_name
 from etcdpilot.model.findings import Severity
 
 # Their errors are about lines that the rules read as they are meant, and etcd does not.
@@ -68,7 +67,7 @@ def with_certain_corrections(texts: Texts, found: list[LintFinding]) -> Iterator
         if documents & misread:
             misread |= documents
     for finding in found:
-        name = finding.option.lower().replace("_", "-")
+        name = option_name(finding.option)
         is_doubtful = any(edit.removes and edit.place.document in misread for edit in finding.edits)
         is_guess = is_doubtful or name.endswith(tuple(option_rules.DESTRUCTIVE))
         yield replace(finding, correction=None) if is_guess else finding
@@ -248,7 +247,7 @@ def contents(fragment: Fragment) -> Iterator[FileElement]:
             for each in variables_in(fragment):
                 yield FileElement(each.place.text, each.place)
         case FragmentKind.SHELL:
-            for command in Scanner(fragment.text, fragment.start, fragment.end).commands():
+            for command in fragment.commands():
                 for word in command.words:
                     if word.text != "export":  # it goes with its last variable
                         yield FileElement(word.text, fragment.place(word.start, word.end))

@@ -60,7 +60,7 @@ def unknown_options(start: EtcdStart, releases: Releases) -> Iterator[LintFindin
             edits, remedy = (), f"{meant} is set as well. Keep one value, under that name."
         elif close in DESTRUCTIVE:
             edits, remedy = (), f"Remove it. As {meant}, it would {DESTRUCTIVE[close]}."
-        if setting.source is SettingSource.FLAG:
+        if setting.is_flag:
             is_certain = close and _letters(close) == _letters(setting.option)
             yield setting.finding(
                 "LINT-001",
@@ -94,7 +94,7 @@ def unknown_options(start: EtcdStart, releases: Releases) -> Iterator[LintFindin
 def with_equals(setting: Setting) -> Setting | None:
     """Return the setting that is meant, if this flag lacks the "=" before its value."""
     parts = WITHOUT_EQUALS.fullmatch(setting.option)
-    if not parts or setting.source is not SettingSource.FLAG or setting.value != "true":
+    if not parts or not setting.is_flag or setting.value != "true":
         return None
     meant = option(parts[1])
     if meant is None or meant.kind is OptionKind.BOOL or option(setting.option):
@@ -129,7 +129,7 @@ def former_name(setting: Setting, start: EtcdStart, releases: Releases) -> Itera
         return
     new_name = FORMER_NAMES[setting.option] or ""
     successor = start.find(new_name)
-    stops = setting.source is SettingSource.FLAG and setting.option not in IGNORED_FLAGS
+    stops = setting.is_flag and setting.option not in IGNORED_FLAGS
     edits: tuple[Edit, ...] = (setting.removal,)
     remedy = f"Remove it: {successor.written} is set." if successor else "Remove it."
     if new_name and not successor:
@@ -180,7 +180,7 @@ def missing_in_some_releases(start: EtcdStart, releases: Releases) -> Iterator[L
         bad = tuple(one for one in releases if not available(setting.option, one))
         if not bad or (suitable and bad[-1] < suitable[-1]):
             continue
-        ignored = setting.source is not SettingSource.FLAG
+        ignored = not setting.is_flag
         outcome = "ignores" if ignored else "does not start with"
         yield setting.finding(
             "LINT-001",
@@ -223,7 +223,7 @@ def _replacement(
         edits = (_rewritten(setting, name, value),)
     else:
         edits = (renamed(setting, name),)
-    is_certain = all(each.source is SettingSource.FLAG and each.value for each in changed)
+    is_certain = all(each.is_flag and each.value for each in changed)
     return edits, Correction.RENAMED_FLAG if is_certain else None
 
 
@@ -273,7 +273,7 @@ def left_on(start: EtcdStart, releases: Releases) -> Iterator[LintFinding]:
 
 def stray_words(start: EtcdStart, releases: Releases) -> Iterator[LintFinding]:
     """Words that belong to no option, such as `true` in `--client-cert-auth true`."""
-    flags = [each for each in start.settings if each.source is SettingSource.FLAG]
+    flags = start.flags
     for place in start.strays:
         why = f"etcd stops with: '{place.text}' is not a valid flag."
         if place.text == "\\":

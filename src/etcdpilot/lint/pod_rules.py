@@ -9,7 +9,7 @@ from etcdpilot.lint.cluster_rules import WAYS
 from etcdpilot.lint.container_commands import Container, WrittenMount
 from etcdpilot.lint.etcd_starts import Texts
 from etcdpilot.lint.fragments import Fragment, FragmentKind
-from etcdpilot.lint.start_settings import EtcdStart, SettingSource
+from etcdpilot.lint.start_settings import EtcdStart
 from etcdpilot.lint.texts import Correction, Edit, LintFinding, Place
 from etcdpilot.lint.yaml_files import child, place_of, scalar
 from etcdpilot.model.etcd.releases import KNOWN_BAD, without_flaws
@@ -122,5 +122,4 @@ def data_path(start: EtcdStart, image: str) -> str:
 
 def is_started_by_bitnami(start: EtcdStart, image: str) -> bool:
     """Its entry point sets ETCD_DATA_DIR, whatever the container was given."""
-    has_flags = any(each.source is SettingSource.FLAG for each in start.settings)
-    return "bitnami" in image and not has_flags and not start.find("config-file")
+    return "bitnami" in image and not start.flags and not start.find("config-file")

@@ -45,7 +45,7 @@ def lost_flags(before: ShellCommand, command: ShellCommand) -> Iterator[LintFind
         is_plain = between.text.strip(" \t") == "\n" and bool(last.text.strip())
         yield LintFinding(
             "LINT-008",
-            command.fragment.place(flag.start, flag.end),
+            command.place(flag),
             flag.text.partition("=")[0],
             "is not part of the command, because the line before it does not end with a backslash",
             "The command runs without the option.",
@@ -64,7 +64,6 @@ def waiting_starts(command: ShellCommand) -> Iterator[LintFinding]:
     if not service.startswith("etcd"):
         return
     word = command.words[0]
-    end = command.fragment.place(word.end, word.end)
     yield LintFinding(
         "LINT-009",
         command.fragment.place(word.start, command.words[-1].end),
@@ -73,7 +72,7 @@ def waiting_starts(command: ShellCommand) -> Iterator[LintFinding]:
         "If you start the hosts of a new cluster one after the other, the command on the first host fails after 90 "
         "seconds. With TimeoutStartSec=0 it hangs.",
         "Start all members at the same time, or add --no-block.",
-        edits=(Edit(end, " --no-block"),),
+        edits=(Edit(command.place(word).behind, " --no-block"),),
         severity=Severity.WARNING,
     )
 
@@ -90,7 +89,7 @@ def old_api_by_http(command: ShellCommand, releases: Releases) -> Iterator[LintF
     if public:
         yield LintFinding(
             "LINT-007",
-            command.fragment.place(public.start, public.end),
+            command.place(public),
             command.program,
             "uses the public discovery service, which is deprecated",
             "It was unavailable several times, and etcd 3.7 does not support such tokens any more.",
@@ -106,7 +105,7 @@ def old_api_by_http(command: ShellCommand, releases: Releases) -> Iterator[LintF
         remedy = "Create the token with: " + Command("discovery new")
     yield LintFinding(
         "LINT-007",
-        command.fragment.place(word.start, word.end),
+        command.place(word),
         command.program,
         "uses the old v2 API",
         "etcd 3.4 and 3.5 answer with 404 unless they were started with --enable-v2. etcd 3.6 has removed it.",
@@ -119,7 +118,7 @@ def missing_space(command: ShellCommand) -> Iterator[LintFinding]:
     word = command.words[0]
     found = re.fullmatch(r"(chmod|chown|mkdir|systemctl|etcdctl)([+-].+)", word.text)
     if found:
-        place = command.fragment.place(word.start, word.end)
+        place = command.place(word)
         what = f"lacks a space after {found[1]}"
         why = "The shell stops with: command not found."
         yield LintFinding("LINT-008", place, word.text, what, why).writing(f"{found[1]} {found[2]}")

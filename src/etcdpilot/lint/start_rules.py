@@ -26,7 +26,7 @@ Rule = Callable[[EtcdStart, Releases], Iterator[LintFinding]]
 
 def set_twice(start: EtcdStart, releases: Releases) -> Iterator[LintFinding]:
     """Since 3.4, etcd does not start if a flag and a variable set the same option."""
-    flags = {each.option: each for each in start.settings if each.source is SettingSource.FLAG}
+    flags = {each.option: each for each in start.flags}
     for setting in start.settings:
         other = flags.get(setting.option)
         if setting.source is SettingSource.VARIABLE and other:
@@ -55,7 +55,7 @@ def set_twice(start: EtcdStart, releases: Releases) -> Iterator[LintFinding]:
                 edits=edits,
                 correction=Correction.FLAG_AND_VARIABLE if is_certain else None,
             )
-        elif setting.source is SettingSource.FLAG and other is not setting and other:
+        elif setting.is_flag and other is not setting and other:
             is_certain = setting.value is not None and setting.value == other.value
             yield setting.finding(
                 "LINT-003",

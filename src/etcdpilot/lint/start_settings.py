@@ -81,6 +81,10 @@ class Setting(Struct, frozen=True):
         return Edit(self.value_place, value)
 
     @property
+    def is_flag(self) -> bool:
+        return self.source is SettingSource.FLAG
+
+    @property
     def removal(self) -> Edit:
         return Edit(self.whole, "", self.place, self.statement)
 
@@ -92,7 +96,7 @@ class Setting(Struct, frozen=True):
 
 @dataclass(frozen=True)
 class EtcdStart:
-    """An etcd that is started so. `flags` are all its arguments, also those without a meaning."""
+    """An etcd that is started so."""
 
     fragment: Fragment
     place: Place  # the program, or the beginning of the file
@@ -113,13 +117,17 @@ class EtcdStart:
     def is_configuration_file(self) -> bool:
         return self.fragment.kind is FragmentKind.CONFIG
 
+    @property
+    def flags(self) -> list[Setting]:
+        return [each for each in self.settings if each.is_flag]
+
     def find(self, name: str) -> Setting | None:
         """The setting that counts: flags come before variables, and the last flag wins."""
         return self._counting.get(name)
 
     @cached_property
     def _counting(self) -> dict[str, Setting]:
-        flags_last = sorted(self.settings, key=lambda each: each.source is SettingSource.FLAG)
+        flags_last = sorted(self.settings, key=lambda each: each.is_flag)
         return {each.option: each for each in flags_last}
 
     def value(self, name: str) -> str | None:
@@ -147,7 +155,7 @@ class EtcdStart:
         margin = min(MARGIN.findall(self.fragment.own_text), key=len, default="")
         if self.settings[-1].source is SettingSource.CONFIG:
             return (Edit(lines.behind, f"{margin}{name}: {value}\n"),)
-        if self.settings[-1].source is SettingSource.FLAG:  # in the manifest of a pod
+        if self.settings[-1].is_flag:  # in the manifest of a pod
             item = re.match(r"[ \t]*- (?=[\"']?-)", lines.text)
             return (Edit(lines.behind, f"{item[0]}--{name}={value}\n"),) if item else ()
         if self.fragment.kind is not FragmentKind.ENVIRONMENT:

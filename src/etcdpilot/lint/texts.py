@@ -88,6 +88,11 @@ class Place(Struct, frozen=True):
         return self.document.text[self.start : self.end]
 
     @property
+    def before(self) -> Place:
+        """Where text is inserted before it."""
+        return Place(self.document, self.start, self.start)
+
+    @property
     def behind(self) -> Place:
         """Where text is inserted after it."""
         return Place(self.document, self.end, self.end)

@@ -18,6 +18,7 @@ from etcdpilot.lint.fragments import Fragment
 from etcdpilot.lint.shell_commands import Word
 from etcdpilot.lint.start_settings import Setting, SettingSource, known
 from etcdpilot.lint.texts import Place, Statement
+from etcdpilot.model.etcd.etcd_options import option_name
 
 ASSIGNMENT = re.compile(r"[A-Z][A-Za-z0-9]+[ \t]*=|\[\w+\]")
 COMMENT = re.compile(r"(?<=[ \t]\\)[ \t]+#.*")  # behind a backslash that was to continue the line
@@ -145,9 +146,7 @@ def variable_setting(
     name: str, value: str, written: str, value_place: Place, place: Place, whole: Place
 ) -> Setting:
     """What a variable sets. Variables of others keep their name as the option."""
-    option = (
-        name.removeprefix("ETCD_").lower().replace("_", "-") if name.startswith("ETCD_") else ""
-    )
+    option = option_name(name) if name.startswith("ETCD_") else ""
     return Setting(
         option or name, known(value), SettingSource.VARIABLE, written, place, value_place, whole
     )

@@ -8,13 +8,13 @@ from math import inf
 
 from etcdpilot.lint.etcd_starts import Texts
 from etcdpilot.lint.fragments import LINE_OF_VARIABLES, Fragment, FragmentKind
-from etcdpilot.lint.start_settings import PLACEHOLDER, EtcdStart, SettingSource
+from etcdpilot.lint.start_settings import PLACEHOLDER, EtcdStart
 from etcdpilot.lint.texts import Correction, Document, Edit, LintFinding, Place
 from etcdpilot.lint.unit_lines import Unit, UnitSetting, command_words, split_comment
 from etcdpilot.lint.value_rules import NUMBERS
 from etcdpilot.model.advice import Command
 from etcdpilot.model.etcd.etcd_option_table import OptionKind
-from etcdpilot.model.etcd.etcd_options import option
+from etcdpilot.model.etcd.etcd_options import option, option_name
 from etcdpilot.model.findings import Severity
 
 # A member that runs uses the value with the comment, and would lose its data with another one.
@@ -29,7 +29,7 @@ def unit_findings(texts: Texts) -> Iterator[LintFinding]:
     for each in texts.starts:
         starts[each.fragment].append(each)
     written = {
-        each.path.rpartition("/")[2]: each.path
+        posixpath.basename(each.path): each.path
         for each in texts.fragments
         if each.kind is FragmentKind.ENVIRONMENT
     }
@@ -56,7 +56,7 @@ def unit_findings(texts: Texts) -> Iterator[LintFinding]:
 def broken_lines(unit: Unit, starts: list[EtcdStart]) -> Iterator[LintFinding]:
     """A backslash too many or too few."""
     # Behind a flag with its value, etcd refuses any other word. Elsewhere, the word may be meant.
-    flags = (x for start in starts for x in start.settings if x.source is SettingSource.FLAG)
+    flags = (x for start in starts for x in start.flags)
     flag_ends = {each.place.end for each in flags if each.place.text != each.written}
     for place in unit.joined:
         stops_etcd = place.text.strip() and flag_ends & {place.start, place.start - len(" \\")}
@@ -76,7 +76,7 @@ def broken_lines(unit: Unit, starts: list[EtcdStart]) -> Iterator[LintFinding]:
             what = "has spaces after the backslash"
             why = "systemd then does not join the next line, and etcd starts without its options."
             remedy = "Remove the spaces."
-        last = Place(place.document, place.start, place.start)
+        last = place.before
         line = last.whole_lines.text.strip().removesuffix("\\").split()
         option = next(
             (word.partition("=")[0] for word in line if word.startswith("-")), "ExecStart"
@@ -112,7 +112,7 @@ def line_at(document: Document, start: int) -> str:
 def shell_syntax(unit: Unit, start: UnitSetting) -> Iterator[LintFinding]:
     """systemd starts programs without a shell."""
     words = command_words(start)
-    if words and words[0].text.rpartition("/")[2] in ("sh", "bash"):
+    if words and posixpath.basename(words[0].text) in ("sh", "bash"):
         return
     for word in words:
         if SHELL_WORDS.fullmatch(word.text) or "$(" in word.text:
@@ -145,7 +145,7 @@ def endless_restarts(unit: Unit) -> Iterator[LintFinding]:
 
 
 def own_conflict(unit: Unit) -> Iterator[LintFinding]:
-    name = unit.fragment.path.rpartition("/")[2]
+    name = posixpath.basename(unit.fragment.path)
     for entry in unit.all("Conflicts"):
         if name and entry.value == name:
             yield LintFinding(
@@ -164,7 +164,7 @@ def environment_files(unit: Unit, written: dict[str, str]) -> Iterator[LintFindi
     name."""
     for entry in unit.all("EnvironmentFile"):
         path = entry.value.lstrip("-")
-        other = written.get(path.rpartition("/")[2], "")
+        other = written.get(posixpath.basename(path), "")
         is_guide = unit.fragment.is_example and other.startswith("/")
         if is_guide and other != path:
             outcome = (
@@ -260,7 +260,7 @@ def comment_in_value(fragment: Fragment, line: re.Match[str]) -> Iterator[LintFi
     if line["name"] in NAME_ITS_DATA:
         edits = ()
         remedy += " If the member has run with this line, first see where its data is."
-    known = option(line["name"].removeprefix("ETCD_").lower().replace("_", "-"))
+    known = option(option_name(line["name"]))
     is_refused = known and known.kind in (OptionKind.BOOL, OptionKind.DURATION, *NUMBERS)
     yield LintFinding(
         "LINT-005",

@@ -4,6 +4,7 @@ import re
 from collections import defaultdict
 from collections.abc import Collection, Iterator, Sequence
 from contextlib import suppress
+from posixpath import basename
 
 from msgspec import Struct
 
@@ -40,7 +41,7 @@ class UnreadSource(Struct, frozen=True):
 
 
 def file_name(path: str) -> str:
-    return without_template_suffix(path.rpartition("/")[2])
+    return without_template_suffix(basename(path))
 
 
 def written(place: Place) -> str:
@@ -118,7 +119,7 @@ class UnreadSources:
 
     def arguments(self, command: ShellCommand) -> Iterator[UnreadSource]:
         """Name the words of a start that stand for any number of flags, such as "$@"."""
-        program, *places = (command.fragment.place(x.start, x.end) for x in command.words)
+        program, *places = (command.place(x) for x in command.words)
         if program not in self.starts:
             return
         start = self.starts[program]
@@ -144,7 +145,7 @@ class UnreadSources:
         is_for_etcd = "etcd" in words[0].text if is_sourced else re.search(r"etcd.*\.sh$", name)
         is_script = command.fragment.kind is FragmentKind.SHELL
         if (is_for_etcd and is_script) or (is_sourced and command.fragment in self.with_options):
-            place = command.fragment.place(words[0].start, words[0].end)
+            place = command.place(words[0])
             yield UnreadSource(place, f"{written(place)} was not read; pass that too")
 
     def wrappers(self) -> Iterator[UnreadSource]:

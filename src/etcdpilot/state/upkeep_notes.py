@@ -57,7 +57,7 @@ def read_problems(state: StateFolder) -> ProblemList:
 
 def end_problems(state: StateFolder, keys: Collection[str]) -> None:
     """End these problems on the word of a person, without waiting for the next run."""
-    if any(each.key in keys for each in state.read(TASKS).open_problems):
+    if any(each.key in keys for each in state.read(TASKS).problems):
         state.amend(TASKS, lambda record: record.without_problems(keys))
 
 

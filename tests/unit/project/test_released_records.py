@@ -112,7 +112,7 @@ def test_the_notes_of_a_released_timer_are_read(tmp_path, release):
     state = StateFolder(tmp_path / "state")
     assert state.read(TIMER_RUNS).last_run >= state.read(LAST_BACKUP).taken_at
     assert state.read(BACKUP_MARKS)[-1].backup.name == state.read(LAST_BACKUP).name
-    assert [each.trouble.code for each in state.read(TASKS).open_problems] == ["BAK-031"]
+    assert [each.trouble.code for each in state.read(TASKS).problems] == ["BAK-031"]
 
 
 @pytest.mark.parametrize("release", releases_with("regret"))

@@ -24,7 +24,7 @@ def test_a_member_that_restarts_is_not_recorded_as_blocked_by_a_firewall():
     diagnosis = diagnosis_of(cluster_evidence(dead(2), reached=True))
     assert "CLU-018" in {each.code for each in doctor_result(diagnosis).troubles}
     result = doctor_result(replace(diagnosis, change=UPGRADE))
-    assert not UpkeepRecord().with_result(result, datetime.now(UTC)).open_problems
+    assert not UpkeepRecord().with_result(result, datetime.now(UTC)).problems
 
 
 @pytest.mark.parametrize(("days", "is_shown"), [(0, False), (2, True)])
@@ -34,7 +34,7 @@ def test_nobody_is_told_to_wait_for_a_change_that_has_ended(tmp_path, days, is_s
     record, now = UpkeepRecord(), datetime.now(UTC)
     for moment in (now - timedelta(days=days), now):
         record = record.with_result(doctor_result(diagnosis), moment)
-    assert [each.trouble.code for each in record.open_problems] == ["TOOL-008"]
+    assert [each.trouble.code for each in record.problems] == ["TOOL-008"]
     StateFolder(tmp_path / ".etcdpilot/prod").note(TASKS, record)
     (tmp_path / "cluster.yaml").write_text(FILE)
     said = CliRunner().invoke(main, ["upkeep", "status", "-f", str(tmp_path / "cluster.yaml")])

@@ -137,7 +137,7 @@ def status_text(
     now: datetime,
     accepted: Sequence[AcceptedWarning] = (),
 ) -> str:
-    if record.last_run is None and not record.open_problems:
+    if record.last_run is None and not record.problems:
         return shown(Remedy("The maintenance has never run. To run it now:", Command("upkeep run")))
     lines = []
     for task in every:

@@ -6,7 +6,7 @@ from etcdpilot.diagnosing.cluster_state import shared_places, statuses_of, undoi
 from etcdpilot.diagnosing.faults.start_faults import failed_members
 from etcdpilot.diagnosing.thresholds import DISK_RESERVE, MANY_RESTARTS, STABLE
 from etcdpilot.model.advice import Command, Remedy
-from etcdpilot.model.etcd.etcd_options import FORMER_NAMES, env_name, nearest, option
+from etcdpilot.model.etcd.etcd_options import FORMER_NAMES, env_name, nearest, option, option_name
 from etcdpilot.model.etcd.versions import Version
 from etcdpilot.model.facts import DRIFT, Fix
 from etcdpilot.model.findings import Finding, Severity
@@ -144,7 +144,7 @@ def unknown_options(evidence: ClusterEvidence) -> Iterator[Finding]:
             continue
         version = Version.parse(status.version)
         for variable, _ in host.process.environment:
-            words = variable.removeprefix(PREFIX).lower().replace("_", "-")
+            words = option_name(variable)
             if not variable.startswith(PREFIX) or variable in NOT_OPTIONS or option(words):
                 continue
             if words in FORMER_NAMES and version.line < (3, 4):

@@ -8,7 +8,7 @@ from itertools import product
 from etcdpilot.diagnosing.cluster_state import CLUSTER, is_on, working_names
 from etcdpilot.diagnosing.faults.start_faults import failed_members, running_name, view_of
 from etcdpilot.diagnosing.views import comparisons, whole_files
-from etcdpilot.diagnosing.views.comparisons import kept_out_by, loopback_finding
+from etcdpilot.diagnosing.views.comparisons import ADVERTISED, kept_out_by, loopback_finding
 from etcdpilot.diagnosing.views.member_mistakes import (
     LISTENING,
     MemberComparison,
@@ -49,7 +49,6 @@ ABOUT_VALUES = (BAD_OPTION_VALUE, CONFLICTING_OPTIONS, RISKY_OPTION)
 OF_CLUSTER = (NO_QUORUM, NO_MEMBER_ANSWERS)
 
 Mistakes = Mapping[MemberComparison, list[Mistake]]
-ADVERTISED = "initial-advertise-peer-urls"
 RULES = (comparisons.wrong_urls, comparisons.wrong_bootstrap, comparisons.unlike_the_others)
 
 
@@ -259,9 +258,7 @@ def mistakes_of(member: MemberComparison) -> list[Mistake]:
     rules = (
         comparisons.data_beside,
         unresolved_names,
-        comparisons.wrong_urls,
-        comparisons.wrong_bootstrap,
-        comparisons.unlike_the_others,
+        *RULES,
         comparisons.wrong_key_pairs,
         comparisons.missing_ca,
     )
@@ -394,7 +391,7 @@ def corrected(member: MemberComparison, mistakes: list[Mistake]) -> MemberCompar
 def collisions(member: MemberComparison) -> Iterator[tuple[str, str]]:
     """Yield the options that would keep it from working with another member, and why."""
     urls = member.urls(ADVERTISED)
-    if urls and all(each.is_loopback for each in urls) and member.remote_peers:
+    if comparisons.is_local(member.value(ADVERTISED)) and member.remote_peers:
         yield ADVERTISED, "members on other hosts could not reach it"
     for other in member.others:
         if other.installed.name == member.installed.name:

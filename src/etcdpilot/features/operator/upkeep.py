@@ -58,7 +58,7 @@ class RoundUpkeep:
         due = set(due_tasks(every(self.cluster.wanted), record, datetime.now(UTC)))
         if is_sick or StateFolder(self.cluster.state).read(HISTORY).problems:
             due.add(Task.REPAIR)
-        for problem in record.open_problems:
+        for problem in record.problems:
             last = record.of(problem.task)
             may_be_cured = recovered and (retries or last is None or last.ended < recovered)
             is_error, is_cheap = problem.trouble.severity.is_bad, problem.task not in COSTLY

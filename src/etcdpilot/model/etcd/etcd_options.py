@@ -159,3 +159,8 @@ def _worded(gates: Mapping[str, str], version: Version) -> dict[str, str]:
     old = {was[gate]: value for gate, value in gates.items() if gate in was}
     beyond = [f"{gate}={value}" for gate, value in gates.items() if gate not in was]
     return old | ({"feature-gates": ",".join(beyond)} if beyond else {})
+
+
+def option_name(variable: str) -> str:
+    """Return `data-dir` for ETCD_DATA_DIR."""
+    return variable.removeprefix("ETCD_").lower().replace("_", "-")

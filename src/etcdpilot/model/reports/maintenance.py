@@ -282,7 +282,7 @@ class UpkeepRecord(Struct, frozen=True):
     def with_result(self, result: TaskResult, now: datetime) -> UpkeepRecord:
         completed = now if result.outcome is Outcome.DONE else self.completed(result.task)
         others = [each for each in self.tasks if each.result.task is not result.task]
-        problems = problems_after(self.open_problems, result, now)
+        problems = problems_after(self.problems, result, now)
         last, waits_since = self.of(result.task), None
         if result.outcome is Outcome.WAITING:
             waits_since = last.waits_since if last and last.waits_since else now
@@ -290,7 +290,7 @@ class UpkeepRecord(Struct, frozen=True):
         return replace(self, tasks=tasks, problems=problems)
 
     def without_problems(self, keys: Collection[str]) -> UpkeepRecord:
-        problems = tuple(each for each in self.open_problems if each.key not in keys)
+        problems = tuple(each for each in self.problems if each.key not in keys)
         return replace(self, problems=problems)
 
     def limited_to(self, tasks: Collection[Task]) -> UpkeepRecord:
@@ -298,13 +298,8 @@ class UpkeepRecord(Struct, frozen=True):
         return replace(
             self,
             tasks=tuple(each for each in self.tasks if each.result.task in tasks),
-            problems=tuple(each for each in self.open_problems if each.task in tasks),
+            problems=tuple(each for each in self.problems if each.task in tasks),
         )
-
-    @property
-    def open_problems(self) -> tuple[OpenProblem, ...]:
-        """List each problem once for every task that has found it."""
-        return self.problems
 
     @property
     def distinct_problems(self) -> tuple[OpenProblem, ...]:
@@ -318,7 +313,7 @@ class UpkeepRecord(Struct, frozen=True):
             return not each.trouble.severity.is_bad, not each.is_confirmed, order.index(each.task)
 
         distinct: list[OpenProblem] = []
-        for problem in sorted(self.open_problems, key=position):
+        for problem in sorted(self.problems, key=position):
             if not any(
                 x.key == problem.key or x.trouble.repeats(problem.trouble) for x in distinct
             ):
@@ -383,7 +378,7 @@ class ProblemList(Struct, frozen=True):
                 accepted.append(problem)
             else:
                 warnings.append(problem)
-        keys = frozenset(each.key for each in record.open_problems)
+        keys = frozenset(each.key for each in record.problems)
         return cls(tuple(errors), tuple(warnings), tuple(accepted), keys)
 
     @property

@@ -120,14 +120,7 @@ STAGES: tuple[tuple[ProbeRow, ...], ...] = (
     (
         ProbeRow("examinations:failed_starts", HOSTS),
         ProbeRow("last_hour:recent_logs", HOSTS, (any_hosts,)),
-        ProbeRow(
-            "last_hour:logged_elections",
-            HOSTS,
-            (
-                any_hosts,
-                nothing_recent,
-            ),
-        ),
+        ProbeRow("last_hour:logged_elections", HOSTS, (any_hosts, nothing_recent)),
         ProbeRow("past_data_probes:older_data", HOSTS),
         ProbeRow("found_hosts:kills_for_memory", HOSTS, (found_hosts,)),
         ProbeRow("patient_answers:client_names", HOSTS, (nothing_recent,)),

@@ -132,7 +132,7 @@ def watched_labels(state: StateFolder) -> set[str]:
 def end_problems_of(labels: set[str], state: StateFolder) -> None:
     """End the open problems of certificates that no client uses any more."""
     endings = tuple(f" {ISSUED} {label}" for label in labels)
-    keys = (each.key for each in state.read(TASKS).open_problems)
+    keys = (each.key for each in state.read(TASKS).problems)
     end_problems(state, [key for key in keys if key.endswith(endings)])
 
 

@@ -42,12 +42,12 @@ def current_problems(
     accepted: tuple[AcceptedWarning, ...] = ()
     with suppress(EtcdpilotError):  # the diagnosis reports a state that cannot be read
         record, accepted = state.read(TASKS), state.read(ACCEPTED)
-    recorded = {each.key for each in record.open_problems}
+    recorded = {each.key for each in record.problems}
     updated = record.with_result(doctor_result(diagnosis), diagnosis.evidence.now)
     if cluster is not None and cluster.has_file:
         with suppress(EtcdpilotError, OSError):
             updated = with_timer_problems(updated, cluster, diagnosis.evidence.now)
-    skipped = {each.key for each in updated.open_problems if each.trouble.is_skipped_check}
+    skipped = {each.key for each in updated.problems if each.trouble.is_skipped_check}
     return ProblemList.of(updated.without_problems(skipped - recorded), accepted)
 
 
@@ -55,7 +55,7 @@ def with_open_problems(diagnosis: Diagnosis, root: Path) -> Diagnosis:
     """Add what the maintenance has found, and the diagnosis could not decide."""
     state = StateFolder(root)
     try:
-        if not state.read(TASKS).open_problems:
+        if not state.read(TASKS).problems:
             return diagnosis
     except EtcdpilotError, OSError:  # the diagnosis reports a state that cannot be read
         return diagnosis
@@ -94,12 +94,12 @@ def with_timer_problems(record: UpkeepRecord, chosen: Cluster, now: datetime) ->
     A change that a run has met is left out once it has ended. One that has lasted may be that of
     another machine, which only the next run can tell.
     """
-    met = [x.key for x in record.open_problems if x.trouble.is_about_change and not is_lasting(x)]
+    met = [x.key for x in record.problems if x.trouble.is_about_change and not is_lasting(x)]
     if met and running_change(StateFolder(chosen.state), now) is None:
         record = record.without_problems(met)
-    since = {each.key: each.since for each in record.open_problems}
+    since = {each.key: each.since for each in record.problems}
     findings = timer_findings(chosen.wanted, chosen.state, now)
     troubles = [Trouble.of(each) for each in findings if each.severity is not Severity.INFO]
     of_timer = [OpenProblem(x, Task.DOCTOR, since.get(x.key, now), now) for x in troubles]
-    others = [each for each in record.open_problems if each.trouble.code not in TIMER_CODES]
+    others = [each for each in record.problems if each.trouble.code not in TIMER_CODES]
     return replace(record, problems=(*of_timer, *others))

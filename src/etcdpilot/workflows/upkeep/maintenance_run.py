@@ -207,7 +207,7 @@ async def compare_data(cluster: MaintainedCluster) -> TaskResult:
 
 
 def has_open_error(task: Task, cluster: MaintainedCluster) -> bool:
-    problems = cluster.state.read(TASKS).open_problems
+    problems = cluster.state.read(TASKS).problems
     return any(each.task is task and each.trouble.severity.is_bad for each in problems)
 
 
