@@ -3,7 +3,7 @@
 from collections.abc import Iterator, Sequence
 from copy import replace
 
-from etcdpilot.diagnosing.cluster_state import quorum_of, standings_of_voters
+from etcdpilot.diagnosing.cluster_state import OUTAGES, quorum_of, standings_of_voters
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.code_names import (
     DATA_PREFIX,
@@ -35,7 +35,6 @@ OF_REJECTION = (
     NO_LEADER,
     NEVER_STARTED,
 )
-OUTAGES = (NO_QUORUM, NO_MEMBER_ANSWERS)
 
 
 def with_certificates(certificates: Sequence[Finding], others: Sequence[Finding]) -> list[Finding]:

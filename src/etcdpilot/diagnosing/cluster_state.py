@@ -14,6 +14,8 @@ from etcdpilot.model.code_names import (
     FORCE_NEW_CLUSTER,
     NO_CLIENT_CERTIFICATES,
     NO_FSYNC,
+    NO_MEMBER_ANSWERS,
+    NO_QUORUM,
     NO_RECONFIG_CHECK,
     NOT_COMPACTED,
     PRE_VOTE_OFF,
@@ -44,6 +46,7 @@ CLUSTER = "cluster"  # where a finding is that concerns no single member
 STARTING_SECONDS = 2.0  # until a new process with a small database listens and is connected
 BY_REPAIR = Fix(USE_REPAIR, ailment=UNDECIDED)  # the rule table says how
 
+OUTAGES = (NO_QUORUM, NO_MEMBER_ANSWERS)
 # Their remedy is another release of etcd, or another option.
 ABOUT_RELEASES = frozenset({RELEASE_HAS_BUGS, UNFINISHED_UPGRADE, RELEASE_UNMAINTAINED})
 ABOUT_OPTIONS = frozenset(
@@ -63,8 +66,7 @@ ABOUT_OPTIONS = frozenset(
 
 def standing(member: MemberEvidence, evidence: ClusterEvidence) -> Standing:
     """Classify one member by all evidence: working, down, unreachable, leaderless, and so on."""
-    others = {each.name: signs_with_host(each, evidence) for each in counted_members(evidence)}
-    signs = others | {member.name: signs_with_host(member, evidence)}
+    signs = counted_signs(evidence) | {member.name: signs_with_host(member, evidence)}
     return standings(signs, is_indirect=bool(evidence.entrances))[member.name]
 
 
@@ -208,9 +210,13 @@ def counted_members(evidence: ClusterEvidence) -> tuple[MemberEvidence, ...]:
     return members_of(evidence) or tuple(each for each in evidence.members if each.is_indirect)
 
 
+def counted_signs(evidence: ClusterEvidence) -> dict[str, Signs]:
+    return {member.name: signs_with_host(member, evidence) for member in counted_members(evidence)}
+
+
 def standings_of_voters(evidence: ClusterEvidence) -> dict[str, Standing]:
     """Classify each voter, by name: working, down, unreachable, leaderless, and so on."""
-    signs = {member.name: signs_with_host(member, evidence) for member in counted_members(evidence)}
+    signs = counted_signs(evidence)
     by_name = standings(signs, is_indirect=bool(evidence.entrances))
     return {name: by_name[name] for name in by_name if signs[name].is_voter}
 
@@ -220,7 +226,7 @@ def quorum_of(evidence: ClusterEvidence) -> Quorum:
     return Quorum.of(
         standings_of_voters(evidence).values(),
         proven=any(member.signs.proves_quorum for member in counted_members(evidence)),
-        is_listed=not any(entrance.hides_members for entrance in evidence.entrances),
+        is_listed=evidence.is_listed,
     )
 
 
@@ -251,7 +257,7 @@ def membership_of(evidence: ClusterEvidence) -> Membership:
         Membership.from_states(states),
         standings=tuple(voters.items()),
         is_proven=any(member.signs.proves_quorum for member in counted_members(evidence)),
-        is_listed=not any(entrance.hides_members for entrance in evidence.entrances),
+        is_listed=evidence.is_listed,
     )
 
 
@@ -285,6 +291,11 @@ def is_on(options: Mapping[str, str], name: str) -> bool:
 def statuses_of(evidence: ClusterEvidence) -> dict[str, MemberStatus]:
     """Return the status of each member that gave one, by name."""
     return known_values((member.name, member.status) for member in evidence.members)
+
+
+def leader_of(evidence: ClusterEvidence) -> str:
+    """Name the member that says that it leads, or return ""."""
+    return next((name for name, status in statuses_of(evidence).items() if status.is_leader), "")
 
 
 def metrics_of(evidence: ClusterEvidence) -> dict[str, MemberMetrics]:

@@ -73,7 +73,7 @@ UNFINISHED = {
 def not_built(evidence: ClusterEvidence) -> Iterator[Finding]:
     if evidence.desired is None or evidence.desired.exists:
         return
-    if any(each.answers for each in evidence.members):
+    if evidence.has_answer:
         what = "Members answer, but the state directory has no record of their cluster."
         why = "Its creation was interrupted, or it belongs to another state directory."
         remedy = NOT_CREATED.fix("Finish the creation, or find out whose it is")

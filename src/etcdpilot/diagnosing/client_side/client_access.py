@@ -4,8 +4,7 @@ reach."""
 from collections.abc import Iterable, Iterator, Sequence
 from copy import replace
 
-from etcdpilot.diagnosing.cause_order import OUTAGES
-from etcdpilot.diagnosing.cluster_state import standing
+from etcdpilot.diagnosing.cluster_state import OUTAGES, standing
 from etcdpilot.diagnosing.wording.firewall_advice import opening
 from etcdpilot.diagnosing.wording.option_edits import installed_as, with_places
 from etcdpilot.model.addresses import is_address

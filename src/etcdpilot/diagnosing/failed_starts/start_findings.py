@@ -6,6 +6,7 @@ from copy import replace
 from etcdpilot.diagnosing.cluster_state import (
     BY_REPAIR,
     CLUSTER,
+    OUTAGES,
     is_forming,
     is_on,
     quorum_of,
@@ -86,7 +87,6 @@ AFTER_NETWORK = (
 )
 # These would advise to start a member that cannot start.
 OF_MEMBER = (MEMBER_DOWN, NEVER_STARTED, STUCK_LEARNER, NO_LEADER, CRASH_LOOP)
-OF_CLUSTER = (NO_QUORUM, NO_MEMBER_ANSWERS)
 
 
 def with_failed_starts(found: list[Finding], evidence: ClusterEvidence) -> list[Finding]:
@@ -135,7 +135,7 @@ def following(found: Finding, own: dict[str, Finding], *, has_fault: bool) -> Fi
         return None
     if cause and found.rule in OF_MEMBER and cause.rule != MEMBER_DOWN:
         return found.because_of(cause, f"Follow the finding {cause.rule} of {cause.where}.")
-    if found.rule in OF_CLUSTER and (has_fault or found.rule == NO_MEMBER_ANSWERS):
+    if found.rule in OUTAGES and (has_fault or found.rule == NO_MEMBER_ANSWERS):
         names = listed(sorted({each.where for each in own.values()}))
         keep = " Do not restart members that run." if found.rule == NO_QUORUM else ""
         return found.because_of([*own.values()][-1], f"Follow the findings of {names}.{keep}")

@@ -10,13 +10,14 @@ from functools import partial
 
 from etcdpilot.diagnosing.cause_order import with_cause
 from etcdpilot.diagnosing.cluster_state import standings_of_voters, working_names
-from etcdpilot.diagnosing.thresholds import GIB, MIB
+from etcdpilot.diagnosing.thresholds import GIB
 from etcdpilot.diagnosing.wording.option_edits import file_edits, with_edits
 from etcdpilot.lint.compose_service import ServiceKey
 from etcdpilot.model.advice import Advice
 from etcdpilot.model.code_names import FAILING_HEALTH_CHECK, MEMBER_CRASHES, UNKNOWN_CRASH
 from etcdpilot.model.edits import FileEdit
 from etcdpilot.model.etcd.peer_urls import EVERY_ADDRESS, urls_in
+from etcdpilot.model.etcd.space import MIB
 from etcdpilot.model.facts import Fix
 from etcdpilot.model.findings import Finding, HealthQuestion, Severity
 from etcdpilot.model.redaction import redacted

@@ -2,7 +2,13 @@
 
 from collections.abc import Iterator
 
-from etcdpilot.diagnosing.cluster_state import CLUSTER, examination_of, quorum_of, statuses_of
+from etcdpilot.diagnosing.cluster_state import (
+    CLUSTER,
+    OUTAGES,
+    examination_of,
+    quorum_of,
+    statuses_of,
+)
 from etcdpilot.diagnosing.faults.manager_steps import on_host
 from etcdpilot.diagnosing.faults.start_faults import failed_members
 from etcdpilot.diagnosing.thresholds import MANY_RESTARTS
@@ -12,8 +18,6 @@ from etcdpilot.model.code_names import (
     DATABASE_FULL,
     MEMBER_CRASHES,
     MEMBER_DOWN,
-    NO_MEMBER_ANSWERS,
-    NO_QUORUM,
     UNKNOWN_CRASH,
 )
 from etcdpilot.model.etcd.space import quota_in
@@ -26,7 +30,6 @@ from etcdpilot.model.reports.starts import StartFault
 from etcdpilot.model.sentences import listed
 from etcdpilot.model.spec.embedded_etcd import Embedded, K0s, K3s
 
-OF_CLUSTER = (NO_QUORUM, NO_MEMBER_ANSWERS)
 # k3s exits without a quorum, with a line that is not etcd's.
 OF_MEMBER = (MEMBER_DOWN, MEMBER_CRASHES, UNKNOWN_CRASH)
 FIRST_SNAPSHOT = 10_000  # their `snapshot-count`; until then, the raft log has every write
@@ -52,7 +55,7 @@ def with_embedded_outages(found: list[Finding], evidence: ClusterEvidence) -> li
     causes = [*lost_voters(idle, evidence), *blocked_starts(idle, found, evidence)]
     if not causes:
         return found
-    replaced = {*OF_CLUSTER, *(each.rule for each in causes)}
+    replaced = {*OUTAGES, *(each.rule for each in causes)}
     at = next((i for i, x in enumerate(found) if x.rule in (*replaced, *OF_MEMBER)), 0)
     return [*found[:at], *causes, *(x for x in found[at:] if x.rule not in replaced)]
 
@@ -93,7 +96,7 @@ def failing_servers(evidence: ClusterEvidence) -> Iterator[Finding]:
 def lost_voters(idle: list[MemberView], evidence: ClusterEvidence) -> Iterator[Finding]:
     """Take the voters from the data: a survivor that has restarted gives no member list."""
     waiting = [each for each in idle if each.log.awaits_quorum and not each.examination.resume]
-    if not waiting or any(each.answers for each in evidence.members):
+    if not waiting or evidence.has_answer:
         return
     newest = max(waiting, key=lambda each: each.data.logged)
     voters = [each for each in newest.data.stored if not each.is_learner]

@@ -80,7 +80,7 @@ def all_down(evidence: ClusterEvidence) -> Finding:
         why, todo[member.name] = why_down(member, evidence)
         by_reason[why.removeprefix(", and").lstrip(":,. ")].append(member.name)
     reasons = "; ".join(f"{listed(names)}: {why}" for why, names in by_reason.items())
-    kind = "voter" if any(each.answers for each in evidence.members) else "member"
+    kind = "voter" if evidence.has_answer else "member"
     what, first_todo = f"No {kind} answers. {reasons}.", next(iter(todo.values()), "")
     finding = Finding.critical("CLU-022", CLUSTER, what, "", first_todo)
     is_unexplained = all(lacks_cause(each, evidence) for each in evidence.members)

@@ -336,7 +336,7 @@ def entrances(evidence: ClusterEvidence) -> Iterator[Finding]:
 
 def missing_behind_proxy(evidence: ClusterEvidence) -> Iterator[Finding]:
     """Metrics do not tell a member that has failed from one that was removed."""
-    if not any(each.hides_members for each in evidence.entrances):
+    if evidence.is_listed:
         return
     named = {other for each in metrics_of(evidence).values() for other, _ in each.connected}
     answering = {as_hex(each.member_id) for each in statuses_of(evidence).values()}

@@ -6,7 +6,7 @@ Raft uses whichever direction works, so reads and writes hide such a fault.
 from collections.abc import Iterator, Sequence
 from urllib.parse import urlsplit
 
-from etcdpilot.diagnosing.cluster_state import members_of, metrics_of, statuses_of
+from etcdpilot.diagnosing.cluster_state import leader_of, members_of, metrics_of
 from etcdpilot.diagnosing.members.peer_rules import pairs_apart
 from etcdpilot.model.addresses import is_address
 from etcdpilot.model.advice import Command, Remedy
@@ -25,7 +25,7 @@ def failed_leader_calls(evidence: ClusterEvidence) -> Iterator[Finding]:
     That is only a warning just after a start, and is left out if a missing connection explains it.
     """
     apart = {member.name for pair in pairs_apart(evidence) for member in pair}
-    leader = next((name for name, each in statuses_of(evidence).items() if each.is_leader), "")
+    leader = leader_of(evidence)
     youngest = max((each.started for each in metrics_of(evidence).values()), default=0)
     is_settled = evidence.now.timestamp() - youngest > SETTLING_SECONDS
     for call in evidence.leader_calls:

@@ -4,7 +4,7 @@ from collections.abc import Iterator
 from datetime import timedelta
 
 from etcdpilot.diagnosing import thresholds
-from etcdpilot.diagnosing.cluster_state import CLUSTER, metrics_of, statuses_of
+from etcdpilot.diagnosing.cluster_state import CLUSTER, leader_of, metrics_of
 from etcdpilot.diagnosing.wording.option_edits import with_places
 from etcdpilot.model.advice import Command
 from etcdpilot.model.findings import Finding, Severity
@@ -89,7 +89,7 @@ def slowness(metrics: MemberMetrics) -> str:
 
 def slow_leader(evidence: ClusterEvidence) -> Iterator[Finding]:
     """Every write waits for the leader's disk, and the leader does not step down because of it."""
-    leader = next((name for name, each in statuses_of(evidence).items() if each.is_leader), "")
+    leader = leader_of(evidence)
     measured = {
         name: each.wal_fsync
         for name, each in metrics_of(evidence).items()

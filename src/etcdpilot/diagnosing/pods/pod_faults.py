@@ -7,8 +7,8 @@ import re
 from collections.abc import Iterator
 from datetime import timedelta
 
-from etcdpilot.diagnosing.cluster_state import quorum_of, standing
-from etcdpilot.diagnosing.failed_starts.start_findings import OF_CLUSTER, OF_MEMBER, following
+from etcdpilot.diagnosing.cluster_state import OUTAGES, quorum_of, standing
+from etcdpilot.diagnosing.failed_starts.start_findings import OF_MEMBER, following
 from etcdpilot.diagnosing.faults.start_faults import has_run_less
 from etcdpilot.diagnosing.pods.pod_errors import script_error, value_correction
 from etcdpilot.diagnosing.pods.pod_rollouts import depends_on_data, has_untried_image
@@ -22,6 +22,7 @@ from etcdpilot.model.code_names import (
     UNREACHABLE_FROM_HERE,
 )
 from etcdpilot.model.etcd.capabilities import HiddenLearner
+from etcdpilot.model.etcd.space import MIB
 from etcdpilot.model.findings import Finding, Severity
 from etcdpilot.model.knowledge import Known, Unknown
 from etcdpilot.model.reports.evidence import ClusterEvidence
@@ -34,7 +35,6 @@ from etcdpilot.model.spec.pod_manager import OLDER_CLAIM, InPods, helm_values
 from etcdpilot.model.units import size
 
 RECENTLY = timedelta(days=1)
-MIB = 2**20
 IN_CHART = "If a chart has made it, change its values too."
 OF_IDENTITY = (
     StartFault.UNKNOWN,
@@ -71,7 +71,7 @@ def with_pod_faults(
     waiting = {each.name for each in advisers if each.awaited}
     causes = {fault.where: fault for x, fault in faults if not (x.works or x.name in waiting)}
     rest = (
-        following(each, causes, has_fault=False) if causes and each.rule not in OF_CLUSTER else each
+        following(each, causes, has_fault=False) if causes and each.rule not in OUTAGES else each
         for each in found
         if not (each.rule == NOT_A_MEMBER and causes)  # such as a pod that has never started
         if not (each.rule in OF_MEMBER and each.where in waiting)
@@ -131,7 +131,7 @@ def with_kubectl(
 ) -> Finding:
     """Rules for hosts say "look at its log"."""
     pod, kubectl = pods.of(found.where), pods.kubectl.command
-    if found.rule in OF_CLUSTER and causes:
+    if found.rule in OUTAGES and causes:
         first = f"First follow the findings of {', '.join(causes)}."
         if found.rule == NO_QUORUM:
             return found.reworded(Remedy(first, found.remedy))

@@ -162,7 +162,7 @@ def all_have_failed(evidence: ClusterEvidence) -> bool:
     """Tell whether the host of each member shows that its etcd does not run, or crash-loops."""
     if {evidence.has_process(member.name) for member in evidence.members} == {False}:
         return True
-    if any(member.answers for member in evidence.members) or not evidence.starts:
+    if evidence.has_answer or not evidence.starts:
         return False
     examined = failed_members(evidence)
     known = (max(len(each.first_peers), len(each.data.stored)) for each in examined)

@@ -5,7 +5,7 @@ from collections.abc import Iterator, Mapping, Sequence
 from copy import replace
 from itertools import product
 
-from etcdpilot.diagnosing.cluster_state import CLUSTER, is_on, working_names
+from etcdpilot.diagnosing.cluster_state import CLUSTER, OUTAGES, is_on, working_names
 from etcdpilot.diagnosing.faults.start_faults import failed_members, running_name, view_of
 from etcdpilot.diagnosing.views import comparisons, whole_files
 from etcdpilot.diagnosing.views.comparisons import ADVERTISED, kept_out_by, loopback_finding
@@ -33,8 +33,6 @@ from etcdpilot.model.code_names import (
     DATA_PREFIX,
     LINT_PREFIX,
     NEXT_START_FAILS,
-    NO_MEMBER_ANSWERS,
-    NO_QUORUM,
     RISKY_OPTION,
 )
 from etcdpilot.model.edits import MemberEdit, ServiceEdit
@@ -46,7 +44,6 @@ from etcdpilot.model.reports.starts import StartFault
 from etcdpilot.model.sentences import clean, listed
 
 ABOUT_VALUES = (BAD_OPTION_VALUE, CONFLICTING_OPTIONS, RISKY_OPTION)
-OF_CLUSTER = (NO_QUORUM, NO_MEMBER_ANSWERS)
 
 Mistakes = Mapping[MemberComparison, list[Mistake]]
 RULES = (comparisons.wrong_urls, comparisons.wrong_bootstrap, comparisons.unlike_the_others)
@@ -94,7 +91,7 @@ def with_mistakes(found: list[Finding], evidence: ClusterEvidence) -> list[Findi
             names = (member.name, member.view.name if member.view.has_examination else "")
             found = [
                 waiting_for(own, x)
-                if x.severity.is_bad and (x.where in names or x.rule in OF_CLUSTER)
+                if x.severity.is_bad and (x.where in names or x.rule in OUTAGES)
                 else x
                 for x in found
             ]

@@ -405,6 +405,15 @@ class ClusterEvidence(Struct, frozen=True):
         return tuple(f"certificates of {place}: {why}" for place, why in self.unseen_places)
 
     @property
+    def has_answer(self) -> bool:
+        return any(member.answers for member in self.members)
+
+    @property
+    def is_listed(self) -> bool:
+        """Tell whether no proxy hides the member list."""
+        return not any(entrance.hides_members for entrance in self.entrances)
+
+    @property
     def is_changing(self) -> bool:
         """Tell whether a command changes the cluster now. Only a cluster file's state shows it."""
         return self.desired is not None and self.desired.is_changing

@@ -35,6 +35,7 @@ from etcdpilot.diagnosing.cluster_state import quorum_of, statuses_of
 from etcdpilot.etcd.transport.probe_deadlines import scaled
 from etcdpilot.libs.identifiers import as_hex
 from etcdpilot.model.errors import EtcdpilotError, HostFailed
+from etcdpilot.model.etcd.space import MIB
 from etcdpilot.model.reports.backups import HashCheck, HashResult
 from etcdpilot.model.reports.evidence import ClusterEvidence
 from etcdpilot.model.reports.member_snapshots import Checksum, MemberSnapshots, SnapshotFolder
@@ -57,7 +58,6 @@ if TYPE_CHECKING:
     from etcdpilot.workflows.context.cluster_context import ClusterContext
 
 HASH_SECONDS = 3.0
-MIB = 1 << 20
 ALWAYS_HASHED = 8 * MIB  # which also finds damage that changes no stamp
 LARGEST_FILE, LARGEST_OBJECT = 256 * MIB, 32 * MIB
 DIFFERS = "its size or its SHA-256 is not the one in its manifest"
