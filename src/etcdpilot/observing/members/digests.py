@@ -6,7 +6,10 @@ page, which blocks nothing. Only one member at a time works for us.
 
 from __future__ import annotations
 
-__lazy_modules__ = ["etcdpilot.observing.probes.served_records"]  # small databases are not read
+__lazy_modules__ = [  # small databases are not read
+    "etcdpilot.etcd.api.range_pages",
+    "etcdpilot.observing.probes.served_records",
+]
 
 import asyncio
 import math
