@@ -101,8 +101,7 @@ async def test_the_report_of_a_repair_leads_to_the_copy(holder, tmp_path, inside
 
 
 async def test_a_rebuild_in_place_copies_them_before_the_stop(holder, tmp_path, monkeypatch):
-    seen = Mock(holder_of_deleted_data=holder.pid)
-    monkeypatch.setattr(files, "examine", AsyncMock(return_value=seen))
+    monkeypatch.setattr(files, "holder_at", AsyncMock(return_value=holder.pid))
     place = MemberLocation("a", {}, f"{tmp_path}/data", LogSource(container=("docker", "a")))
     site = RebuildSite(
         {"a": MemberData(LocalMachine().run, place)}, Mock(), CONTAINERS, AsyncMock()

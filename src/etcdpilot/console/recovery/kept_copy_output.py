@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 import os
 import re
-from collections.abc import AsyncIterator
+from collections.abc import AsyncIterator, Mapping
 from contextlib import AsyncExitStack, asynccontextmanager, suppress
 from copy import replace
 from pathlib import Path
@@ -160,10 +160,16 @@ def kept_text(kept: Inventory) -> str:
     lines += [
         clean(f"! {each.name}: {each.storage.problem}") for each in copies if each.storage.problem
     ]
-    lines += [
-        clean(f"! Not searched for kept copies: {x}. {y}") for x, y in kept.unexamined.items()
-    ]
+    lines += unsearched_lines(kept)
     return "\n".join(lines) or "No kept copies."
+
+
+def unsearched_lines(kept: Inventory) -> list[str]:
+    return [clean(f"! Not searched for kept copies: {x}. {y}") for x, y in kept.unexamined.items()]
+
+
+def unsearched_document(unexamined: Mapping[str, str]) -> dict[str, Any]:
+    return {"not_searched": [{"member": name, "why": why} for name, why in unexamined.items()]}
 
 
 def cells_of(copy: DataCopy) -> tuple[str, ...]:
@@ -179,9 +185,8 @@ def cells_of(copy: DataCopy) -> tuple[str, ...]:
 
 
 def kept_document(kept: Inventory) -> dict[str, Any]:
-    unsearched = [{"member": name, "why": why} for name, why in kept.unexamined.items()]
     copies = [copy_document(copy) for copy in reversed(kept.newest_first())]
-    return {"kept_copies": copies, "not_searched": unsearched}
+    return {"kept_copies": copies, **unsearched_document(kept.unexamined)}
 
 
 def copy_document(copy: DataCopy) -> dict[str, Any]:

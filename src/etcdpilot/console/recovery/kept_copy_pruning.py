@@ -15,6 +15,7 @@ from etcdpilot.console.recovery.kept_copy_output import (
     copy_document,
     selected_copies,
     selected_sites,
+    unsearched_document,
 )
 from etcdpilot.console.selecting.endpoints import opened
 from etcdpilot.console.selecting.invocation import Invocation
@@ -200,7 +201,7 @@ def pruning_document(pruning: CopyPruning) -> dict[str, Any]:
     return {
         "kept_copies": list(map(judged_document, pruning.copies)),
         "compared_with": pruning.present.member if pruning.present else None,
-        "not_searched": [{"member": name, "why": why} for name, why in pruning.unexamined.items()],
+        **unsearched_document(pruning.unexamined),
     }
 
 

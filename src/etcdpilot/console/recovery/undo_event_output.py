@@ -13,9 +13,15 @@ from pathlib import Path
 from typing import Any
 
 from etcdpilot.backups.source_member import statuses_of
-from etcdpilot.console.recovery.kept_copy_output import copy_document, known_ids, selected_copies
+from etcdpilot.console.recovery.kept_copy_output import (
+    copy_document,
+    known_ids,
+    selected_copies,
+    unsearched_document,
+    unsearched_lines,
+)
 from etcdpilot.console.selecting.invocation import Invocation
-from etcdpilot.console.text import clean, columns
+from etcdpilot.console.text import columns
 from etcdpilot.libs.identifiers import as_hex
 from etcdpilot.model.errors import EtcdpilotError
 from etcdpilot.model.knowledge import known_values
@@ -186,14 +192,12 @@ def history_text(history: History) -> str:
     """List the events, the newest last, and the places that could not be searched."""
     rows = [(x.name, age_of(x), revision_text(x), summary_of(x)) for x in reversed(history.events)]
     lines = [columns(("name", "age", "revision", "event"), rows) if rows else "Nothing to undo."]
-    unexamined = history.kept.unexamined.items()
-    lines += (clean(f"! Not searched for kept copies: {x}. {why}") for x, why in unexamined)
+    lines += unsearched_lines(history.kept)
     return "\n".join(lines)
 
 
 def history_document(history: History) -> dict[str, Any]:
     """Return the JSON of `undo --list`."""
-    unsearched = [{"member": x, "why": why} for x, why in history.kept.unexamined.items()]
     events = [
         {
             "name": event.name,
@@ -206,4 +210,4 @@ def history_document(history: History) -> dict[str, Any]:
         }
         for event in reversed(history.events)
     ]
-    return {"events": events, "not_searched": unsearched}
+    return {"events": events, **unsearched_document(history.kept.unexamined)}

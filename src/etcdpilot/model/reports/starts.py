@@ -86,6 +86,12 @@ class MemberLocation:
         return self.options.get("wal-dir") or f"{self.data}/member/wal"
 
     @property
+    def founders(self) -> list[tuple[str, str]]:
+        """Return each name and peer URL in its option `initial-cluster`."""
+        pairs = (each.partition("=") for each in self.options.get("initial-cluster", "").split(","))
+        return [(name.strip(), url.strip()) for name, _, url in pairs]
+
+    @property
     def snap(self) -> str:
         """Return the directory with its database and its raft snapshots."""
         return f"{self.data}/member/snap"

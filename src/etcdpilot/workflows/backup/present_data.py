@@ -12,10 +12,10 @@ from etcdpilot.model.reports.kept_copies import kept_name
 from etcdpilot.model.reports.pruned_copies import PresentData
 from etcdpilot.observing.keys.key_counts import REQUEST_SECONDS, Side
 from etcdpilot.observing.keys.snapshot_comparison import OWN
-from etcdpilot.observing.starts.kept_copies import described, layout_at
+from etcdpilot.observing.starts.kept_copies import layout_at
 from etcdpilot.workflows.context.cluster_context import ClusterContext
 from etcdpilot.workflows.context.copy_sites import CopySite, impatient_shell
-from etcdpilot.workflows.context.kept_copies import opened_at
+from etcdpilot.workflows.context.kept_copies import opened_at, present_copy
 
 
 class PresentSide(NamedTuple):
@@ -92,9 +92,6 @@ async def newest_first(sites: Sequence[CopySite]) -> list[CopySite]:
     ranked = []
     for site in (each for each in sites if not each.claim):
         with suppress(EtcdpilotError):
-            async with impatient_shell(site) as run:
-                live = (await layout_at(run, site.place)).live
-                if live.database or live.logs:
-                    data = await described(run, site.place, live)
-                    ranked.append((data.revision or 0, site))
+            if data := await present_copy(site):
+                ranked.append((data.revision or 0, site))
     return [site for _, site in sorted(ranked, key=lambda pair: -pair[0])]

@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING
 from etcdpilot.etcd.transport.probe_deadlines import IF_SLOW, scaled
 from etcdpilot.model.errors import HostFailed
 from etcdpilot.model.knowledge import Known, Unknown
-from etcdpilot.model.reports.starts import MemberLocation, Probe
+from etcdpilot.model.reports.starts import MemberLocation
 from etcdpilot.model.spec.embedded_etcd import Embedded, K3s
 from etcdpilot.model.spec.managers import Kubeadm
 from etcdpilot.model.state.installed import FileRole, InstalledMember
@@ -83,21 +83,24 @@ async def look_for_signs(run: RunScript, location: MemberLocation) -> Known[bool
 
 
 async def holder_of_deleted_data(etcd: InstalledMember) -> int | None:
-    """Return the PID of an external member if it runs on a database file that has been deleted.
+    """Do what `holder_at` does for an external member, but only if a quick look shows a fault."""
+    run, place = etcd.machine.run, locate_member(etcd)
+    return None if await look_for_signs(run, place) == Known(False) else await holder_at(run, place)
+
+
+async def holder_at(run: RunScript, place: MemberLocation) -> int | None:
+    """Return the PID of a member if it runs on a database file that has been deleted.
 
     Raise HostFailed if its host does not say, because a stop could then free the only copy.
     """
     from etcdpilot.observing.starts.failed_starts import examine
 
-    run, asked = etcd.machine.run, locate_member(etcd)
-    if await look_for_signs(run, asked) == Known(False):
-        return None
-    examination = await examine(run, asked, with_data=False)
-    if isinstance(examination.data, Unknown) and Probe.HOST in examination.failed_probes:
+    examination = await examine(run, place, with_data=False)
+    if isinstance(examination.log, Unknown) and not examination.is_examined:
         raise HostFailed(
-            etcd.name,
-            f"It could not be checked whether {etcd.name} runs on deleted files.",
-            why=f"{examination.data.why}. Its stop would free them.",
+            place.name,
+            f"It could not be checked whether {place.name} runs on deleted files.",
+            why=f"{examination.log.why}. Its stop would free them.",
             remedy=f"Run this again. {IF_SLOW}",
         )
     return examination.holder_of_deleted_data

@@ -62,16 +62,15 @@ LARGEST_REPLAYED = 2 << 20  # of the database, and of the WAL
 async def kept_copies(
     context: ClusterContext,
     *,
-    former: bool = True,
     reads_volumes: bool = True,
     silent: Collection[str] = (),
 ) -> Inventory:
     """List them all. The hosts of `silent` members are named, and not asked again.
 
-    `former`: also on the hosts of former members. `reads_volumes`: temporary pods may be created.
+    Those of former members are searched too. `reads_volumes`: temporary pods may be created.
     """
     try:
-        sites = await sites_of(context, former=former)
+        sites = await sites_of(context)
     except EtcdpilotError as error:
         return only_in_state(context.state.root, dict.fromkeys(context.wanted.names, error.summary))
     sites = [each for each in sites if each.place.name not in silent]
@@ -129,6 +128,15 @@ async def copies_of(site: CopySite) -> list[DataCopy]:
             copy = copy.kept_at(replace(copy.kept, path=site.path_of(files.path)))
             copies.append(as_claim(copy, site) if files.path == site.place.data else copy)
     return copies
+
+
+async def present_copy(site: CopySite) -> DataCopy | None:
+    """Describe the data with which the member of a site would start, if there is any."""
+    async with impatient_shell(site) as run:
+        files = (await layout_at(run, site.place)).live
+        if not (files.database or files.logs):
+            return None
+        return await described(run, site.place, files, await owner_of(run, files))
 
 
 async def files_at_site(run: RunScript, site: CopySite, path: str) -> dict[str, KeptFiles]:

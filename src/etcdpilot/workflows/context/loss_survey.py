@@ -37,11 +37,15 @@ from etcdpilot.model.reports.member_snapshots import ANOTHER_CLUSTER
 from etcdpilot.observing.keys.key_counts import (
     QUESTION_SECONDS,
 )
-from etcdpilot.observing.starts.kept_copies import described, layout_at, owner_of
 from etcdpilot.state.directory import StateFolder
-from etcdpilot.workflows.context.copy_sites import CopySite, impatient_shell
+from etcdpilot.workflows.context.copy_sites import CopySite
 from etcdpilot.workflows.context.inventory import Inventory, Opener
-from etcdpilot.workflows.context.kept_copies import LARGEST_FETCHED, copies_at, opened_quickly
+from etcdpilot.workflows.context.kept_copies import (
+    LARGEST_FETCHED,
+    copies_at,
+    opened_quickly,
+    present_copy,
+)
 
 MOST_OFFERS = 3
 COUNTING_SECONDS = 0.3  # to find out whether a snapshot without a manifest is empty
@@ -117,14 +121,12 @@ class LossSurvey:
                 self.add(DataCopy(name, ""), "volume not read")
             return
         try:
-            async with impatient_shell(site) as run:
-                files = (await layout_at(run, site.place)).live
-                if not (files.database or files.logs):
-                    return  # the caller knows whether this member has ever had data
-                data = await described(run, site.place, files, await owner_of(run, files))
+            data = await present_copy(site)
         except EtcdpilotError as error:
             self.inventory.unexamined[name] = error.summary
             return
+        if data is None:
+            return  # the caller knows whether this member has ever had data
         if data.storage.problem:
             self.add_cause(name, DataTrouble.DAMAGED, data.storage.problem)
         copy = data.kept_at(replace(data.kept, path=site.place.data))

@@ -17,7 +17,7 @@ from etcdpilot.model.reports.diagnosis import Diagnosis
 from etcdpilot.model.reports.finding_groups import kind_of, merged
 from etcdpilot.model.sentences import listed
 from etcdpilot.workflows.repair.interface import RepairRun
-from etcdpilot.workflows.repair.next_step import answers_in
+from etcdpilot.workflows.repair.next_step import repairs_in
 
 ALARMS = (CORRUPT_ALARM, DATABASE_FULL)
 
@@ -48,10 +48,7 @@ def causes_of(step: Repair | Question, diagnosis: Diagnosis) -> list[Finding]:
     These are the alarms CORRUPT and NOSPACE, the step's own cause, the findings that share an edit
     with it, and for a rebuild the loss of the quorum.
     """
-    edits = set[object]()
-    for answer in answers_in(step):
-        if isinstance(answer, Repair):
-            edits.update(answer.edits)
+    edits = {edit for repair in repairs_in(step) for edit in repair.edits}
     findings = diagnosis.findings
     causes = [finding for finding in findings if finding.rule in ALARMS]  # writes are refused
     causes.append(step.cause)

@@ -277,9 +277,9 @@ def late_question(refusal: Refused, repair: Repair, topic: Topic) -> Question:
     return Question(repair.cause, topic, text, tuple(answers), loss=refusal.loss)
 
 
-def repairs_in(question: Question) -> list[Repair]:
-    """Return the answers of a question that `repair` carries out, without the manual tasks."""
-    return [answer for answer in question.answers if isinstance(answer, Repair)]
+def repairs_in(step: NextStep | None) -> list[Repair]:
+    """Return what `repair` carries out of a step or of its answers, without the manual tasks."""
+    return [answer for answer in answers_in(step) if isinstance(answer, Repair)]
 
 
 def is_about_loss(question: Question) -> bool:

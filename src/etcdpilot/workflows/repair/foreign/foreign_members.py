@@ -90,7 +90,7 @@ from etcdpilot.workflows.repair.guesses import wording_of
 from etcdpilot.workflows.repair.interface import Attempts, RepairPlatform, RepairRun
 from etcdpilot.workflows.repair.lost_hosts import probed_external
 from etcdpilot.workflows.repair.moves import change_of, mending
-from etcdpilot.workflows.repair.next_step import answers_in
+from etcdpilot.workflows.repair.next_step import repairs_in
 from etcdpilot.workflows.repair.rebuild.site import MemberSupervisor, RebuildSite, Rules
 
 OF_CERTIFICATES = (
@@ -205,7 +205,7 @@ class ForeignMembers(RepairPlatform):
         A missing login becomes a task, unless the repair needs none. So does a question without a
         repair among its answers.
         """
-        repairs = [each for each in answers_in(step) if isinstance(each, Repair)]
+        repairs = repairs_in(step)
         no_login = next((each for each in self.faults if each.rule == NO_LOGIN), None)
         if no_login and not (repairs and all(map(needs_no_login, repairs))):
             findings = self.diagnosis.findings

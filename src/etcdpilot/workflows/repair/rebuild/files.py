@@ -23,7 +23,6 @@ from etcdpilot.model.advice import Command
 from etcdpilot.model.errors import EtcdpilotError, HostFailed, Refused
 from etcdpilot.model.etcd.revisions import BUMP
 from etcdpilot.model.etcd.versions import Version
-from etcdpilot.model.knowledge import Unknown
 from etcdpilot.model.reports.diagnosis import Diagnosis
 from etcdpilot.model.reports.disk_room import Filling, RoomDemand
 from etcdpilot.model.sentences import listed
@@ -32,9 +31,8 @@ from etcdpilot.model.state.installed import LogSource
 from etcdpilot.model.state.rebuild_record import RebuildRecord
 from etcdpilot.model.state.restore_record import RestoreSource, identity_of
 from etcdpilot.observing.restore_source import hash_at
-from etcdpilot.observing.starts.failed_starts import examine
 from etcdpilot.planning.commands.rebuild import States, unfinished_stamp
-from etcdpilot.workflows.change.failed_starts import locate_member
+from etcdpilot.workflows.change.failed_starts import holder_at, locate_member
 from etcdpilot.workflows.change.machine_locks import machines_locked, volumes_locked
 from etcdpilot.workflows.change.room import RoomRequest, room_refusals
 from etcdpilot.workflows.repair.interface import RepairRun
@@ -175,12 +173,7 @@ async def keep_deleted_files(members: Members, kept: list[tuple[str, str]]) -> N
     async def rescue(member: MemberData) -> None:
         """Do that for one member."""
         name = member.place.name
-        evidence = await examine(member.run_script, member.place, with_data=False)
-        if isinstance(evidence.log, Unknown) and not evidence.is_examined:
-            what = f"It could not be checked whether {name} runs on deleted files."
-            remedy = "Its stop would free them. Run this again."
-            raise HostFailed(name, what, why=f"{evidence.log.why}.", remedy=remedy)
-        if pid := evidence.holder_of_deleted_data:
+        if pid := await holder_at(member.run_script, member.place):
             path = await member.keep_open_files(pid)
             if not path:
                 what = f"{name} has exited, so its deleted files are gone."

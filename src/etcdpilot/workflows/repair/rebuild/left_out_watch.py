@@ -134,9 +134,7 @@ def left_out_urls(
     taken: set[str] = set()
     for member in site.members.values():
         taken.update(member.place.peer_urls)
-        for pair in member.place.options.get("initial-cluster", "").split(","):
-            name, _, url = pair.strip().partition("=")
-            known[name] = (url,)
+        known |= {name: (url,) for name, url in member.place.founders}
     known |= {entry.name or f"{entry.id:x}": entry.peer_urls for entry in stored}
     asked = (each for each in left_out if site.foreign_urls.isdisjoint(known.get(each, ())))
     return {name: set(known.get(name, ())) - taken for name in asked}

@@ -126,9 +126,8 @@ def require_one_cluster(site: RebuildSite, survivors: SalvagedCopies) -> None:
     ids = {copy.name: copy.cluster_id for copy in survivors.members if copy.cluster_id}
     groups: dict[tuple[str, ...], set[str]] = {}
     for name, member in site.members.items():
-        founders = member.place.options.get("initial-cluster", "").split(",")
         signs = {ids.get(name, ""), *member.place.peer_urls}
-        signs.update(each.partition("=")[2].strip() for each in founders)
+        signs.update(url for _, url in member.place.founders)
         for entry in survivors.member_list(name):
             signs.update(entry.peer_urls)
         signs.discard("")

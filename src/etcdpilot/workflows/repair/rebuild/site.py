@@ -123,8 +123,5 @@ class RebuildSite:
 
     def other_founders(self) -> tuple[str, ...]:
         """Name the members that an option `initial-cluster` lists, but this rebuild lacks."""
-        names = set()
-        for member in self.members.values():
-            for pair in member.place.options.get("initial-cluster", "").split(","):
-                names.add(pair.partition("=")[0].strip())
+        names = {name for member in self.members.values() for name, _ in member.place.founders}
         return tuple(sorted(names - {"", *self.members}))

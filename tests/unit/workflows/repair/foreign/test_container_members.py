@@ -301,3 +301,8 @@ async def test_a_member_with_unsaved_writes_is_not_killed(in_files, in_process, 
     third = replace(third, seen=HostInspection(running={"backend-batch-interval": in_process}))
     platform = await containers(all_down(installed=(*three(DOCKER)[:2], third)))
     assert platform.may_be_killed is is_killed
+
+
+async def test_no_container_is_rebuilt_while_a_disk_is_not_mounted():
+    platform = await containers(one_down(seen(2, unmounted="/var")), fault("DATA-021"))
+    assert ways_of(platform, Move(Cure.REBUILD))[0] == "a person"
