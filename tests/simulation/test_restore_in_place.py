@@ -195,6 +195,12 @@ def test_a_restore_is_not_called_verified_after_a_compaction(user):
     assert "gave no hash" in screen and "and verified" not in screen
 
 
+def test_a_source_without_a_checksum_is_not_called_verified(user):
+    Path("copied.db").write_bytes(Path("before.db").read_bytes()[:-32])
+    screen = typed(user, "restore copied.db --without-checksum --yes")
+    assert "No checksum vouches" in screen and "and verified" not in screen
+
+
 def test_the_leader_of_a_large_database_hands_over_before_it_hashes(user):
     hashing, hash_kv, status = [], api.EtcdApi.hash_kv, api.EtcdApi.status
     large = dict.fromkeys(("db_size", "db_size_in_use"), 64 << 20)

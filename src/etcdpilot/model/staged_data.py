@@ -21,22 +21,26 @@ class DataOrigin(Struct, frozen=True):
     name: str  # of the backup or the member; with `sha256`, a local file has its absolute path
     sha256: str = ""  # of the backup, if the data is exactly that
     keys_hash: KeysHash | None = None  # that the members must show, after `restore` and `undo`
+    is_unchecked: bool = False  # neither a checksum nor a second copy vouches for all its values
 
     def as_mark(self, first_word: str) -> str:
         name = self.name.encode(errors="surrogateescape")
         words = [first_word, self.sha256, name.hex()]
         if keys := self.keys_hash:
             words += map(str, (keys.hash, keys.revision, keys.compact_revision))
+        if self.is_unchecked:
+            words.append("unchecked")
         return " ".join(words)
 
     @classmethod
     def in_mark(cls, mark: str) -> Self | None:
         """Return None if the mark is only a stamp, as those of earlier releases are."""
-        match = re.fullmatch(r"\S+ (\w*) ((?:[0-9a-f]{2})*)((?: \d+){3})?", mark)
+        match = re.fullmatch(r"\S+ (\w*) ((?:[0-9a-f]{2})*)((?: \d+){3})?( unchecked)?", mark)
         if match is None:
             return None
         keys_hash = KeysHash(*map(int, match[3].split())) if match[3] else None
-        return cls(bytes.fromhex(match[2]).decode(errors="surrogateescape"), match[1], keys_hash)
+        name = bytes.fromhex(match[2]).decode(errors="surrogateescape")
+        return cls(name, match[1], keys_hash, bool(match[4]))
 
 
 class NewMemberData(Struct, frozen=True):

@@ -54,7 +54,7 @@ class RepairReport:
     backup: str | None = None
     backup_failure: str = ""  # why the last attempt to take it has failed
     cluster_file: str | None = None  # that an earlier release has written for an adoption
-    uncompared: str = ""  # why the last diagnosis, or the proof of a restore, compared no keys
+    uncompared: str = ""  # what the last diagnosis, or the proof of a restore, could not compare
     is_rebuilt_in_place: bool = False
     has_finished_other_rebuild: bool = False  # an interrupted one, from other data than --backup
     has_called_off_rebuild: bool = False  # an interrupted one

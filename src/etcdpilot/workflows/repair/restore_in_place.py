@@ -21,6 +21,7 @@ from etcdpilot.model.next_step import REPAIR, ManualTask, Means, Repair
 from etcdpilot.model.repair_picture import Cure, HostState, Move
 from etcdpilot.model.reports.depth import Depth
 from etcdpilot.model.reports.diagnosis import Diagnosis
+from etcdpilot.model.reports.kept_copies import label_of
 from etcdpilot.model.sentences import listed
 from etcdpilot.model.staged_data import DataOrigin
 from etcdpilot.model.state.rebuild_record import WrittenCluster
@@ -46,6 +47,7 @@ LOCK_SECONDS = 40.0  # the lock of a killed command lasts for 30
 START_SECONDS = 120.0  # for members with a new database
 LOGIN_SECONDS = 10.0  # until the first election, a member may refuse a valid login
 LONGEST_PAUSE = 3.0
+NOT_COMPARED = "So those keys were not compared with the snapshot."
 BEGIN_AGAIN = Remedy("To restore a backup, name it:", Command("restore FILE", again=True))
 
 
@@ -67,7 +69,6 @@ def restore_in_place(run: RepairRun) -> None:
                 remedy=Remedy(BEGIN_AGAIN, "To keep that data, start the other members:", REPAIR),
                 code="REF-011",
             )
-        run.report.uncompared = ""  # of another rebuild, which had to be finished first
         unproven = prove(run)
         if repair is None or run.dry_run or not run.restores:
             if unproven:
@@ -227,7 +228,8 @@ def prove(run: RepairRun) -> tuple[str, ...]:
             leading = {name for name, x in statuses_of(diagnosis.evidence).items() if x.leader}
             waiting = tuple(sorted(members - leading))
             if not waiting:
-                asyncio.run(compare_keys(cluster, tuple(sorted(members)), run))
+                gaps = asyncio.run(compare_keys(cluster, tuple(sorted(members)), run))
+                report.uncompared = " ".join(gaps)
                 break
         seconds = time.monotonic() - began
         if lacks_login(diagnosis) and seconds > LOGIN_SECONDS:
@@ -243,26 +245,25 @@ def prove(run: RepairRun) -> tuple[str, ...]:
     return ()
 
 
-async def compare_keys(cluster: Cluster, members: tuple[str, ...], run: RepairRun) -> None:
-    """Raise ClusterFailed if a member has other keys than the snapshot. Note who cannot tell."""
+async def compare_keys(cluster: Cluster, members: tuple[str, ...], run: RepairRun) -> list[str]:
+    """Raise ClusterFailed if a member has other keys than the snapshot. Say what is unchecked."""
     origin = DataOrigin.in_mark(run.report.restored_id)
     if not (origin and origin.keys_hash):
-        what = "The interrupted command has noted no hash of the restored keys."
-        run.report.uncompared = f"{what} So they were not compared with the snapshot."
-        return
+        return [f"The interrupted command has noted no hash of the restored keys. {NOT_COMPARED}"]
+    gaps = []
+    if origin.is_unchecked:
+        gaps.append(f"No checksum vouches for all values in {label_of(origin.name)}.")
     async with AsyncExitStack() as stack:
         try:
             _, connection = await stack.enter_async_context(open_members(cluster.config))
         except ClusterFailed as error:
-            run.report.uncompared = f"The keys were not compared with the snapshot. {error.summary}"
-            return
+            return [*gaps, f"{error.summary} {NOT_COMPARED}"]
         keys = RestoredKeys(origin.name, origin.keys_hash, connection, SystemClock())
         pauses = partial(hand_over, connection), partial(catch_up, connection)
         if uncompared := await keys.compare(members, *pauses):
-            run.report.uncompared = (
-                f"{listed(uncompared)} gave no hash of the restored revision, as after a compaction. "
-                "So the keys there were not compared with the snapshot."
-            )
+            what = "gave no hash of the restored revision, as after a compaction."
+            gaps.append(f"{listed(uncompared)} {what} {NOT_COMPARED}")
+    return gaps
 
 
 async def hand_over(connection: ClusterConnection, name: str) -> None:

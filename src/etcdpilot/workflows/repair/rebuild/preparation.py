@@ -135,6 +135,13 @@ class Preparation:
         return self.run.backup or (member.name if member else "")
 
     @property
+    def is_unchecked(self) -> bool:
+        """Tell whether a damaged value of the chosen source would go unnoticed."""
+        source, backup = self.source.decision.source, self.files.backup
+        assert source is not None
+        return bool(source.unchecked or not source.has_checksum or (backup and backup.unchecked))
+
+    @property
     def disks(self) -> Disks:
         """Return the check of the room beside the members' data."""
         return Disks(self.site.members, self.run.backup or "", self.site.prune)

@@ -133,7 +133,8 @@ class RebuildSteps:
         states = self.at_stop or self.before
         origin, disks = self.origin(), preparation.disks
         if self.run.verb != "repair" and not self.site.rules.is_one_directory:  # these prove it
-            origin = replace(origin, keys_hash=await asyncio.to_thread(choice.new.keys_hash))
+            keys_hash = await asyncio.to_thread(choice.new.keys_hash)
+            origin = replace(origin, keys_hash=keys_hash, is_unchecked=preparation.is_unchecked)
         self.stamp = await files.stage(choice.new, self.token, origin, disks, states)
         has_asked = preparation.files.has_stopped or bool(self.stopped_first)
         return has_asked or await self.site.is_needed(choice.survivors)
