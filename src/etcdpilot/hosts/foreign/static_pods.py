@@ -100,6 +100,7 @@ NO_CLIENT = "it runs, but its node has no kubectl, curl or openssl to ask it"
 # unless it has just started: it forbids everything until it has read the roles.
 API_PROBLEM = (
     FUNCTIONS
+    + f"no_client='{NO_CLIENT}'"
     + r"""
 [ -f "$manifests/kube-apiserver.yaml" ] || exit 0
 [ -n "$(processes_of kube-apiserver)" ] || { echo 'the kubelet has not started it yet'; exit 0; }
@@ -113,7 +114,7 @@ elif command -v openssl >/dev/null; then
     said=$(printf 'GET /readyz HTTP/1.0\r\n\r\n' |
         timeout 5 openssl s_client -quiet -connect "${own:-127.0.0.1:6443}" 2>/dev/null | sed '1,/^\r*$/d')
 else
-    said='@NO_CLIENT@'
+    said=$no_client
 fi
 case $said in
 ok | *Unauthorized* | *'must be logged in'*) ;;
@@ -125,7 +126,7 @@ ok | *Unauthorized* | *'must be logged in'*) ;;
 *'[-]'*) printf 'its check %s fails\n' "$(printf %s "$said" | grep -o '\[-\][^ ]*' | head -n 1 | cut -c 4-)" ;;
 *) printf '%s\n' "${said:-it does not answer}" | tail -n 1 ;;
 esac
-""".replace("@NO_CLIENT@", NO_CLIENT)
+"""
 )
 
 # $1 the directory of certificates, $2 `offline` if no API server can answer; then kubeadm's names.

@@ -41,6 +41,7 @@ def test_a_backup_that_was_to_replace_the_data_is_not_ignored(
 )
 def test_no_member_is_given_up_for_a_new_host_that_would_stay_unused(move, can_place, is_refused):
     platform = Mock(places_new_hosts=lambda _: can_place)
+    platform.diagnosis.evidence.manager.way_to = lambda command: command
     with refused_if(is_refused):
         require_hosts_placed(
             Repair(fault(), Remedy(), move=move), platform, unattended("--new-host h")
