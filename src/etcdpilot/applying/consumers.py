@@ -29,7 +29,6 @@ from etcdpilot.observing.installed.consumer_host_files import (
     password_for,
     read_template,
 )
-from etcdpilot.planning.converge.consumer_changes import new_settings
 from etcdpilot.rendering.consumer_commands import (
     check_after_update,
     reload_command,
@@ -44,6 +43,7 @@ from etcdpilot.rendering.consumer_files import (
     password_user,
     trust_file,
 )
+from etcdpilot.rendering.consumer_settings import from_template, with_settings
 from etcdpilot.rendering.consumer_trust import combined_text
 from etcdpilot.rendering.patroni_commands import may_restart_command, restart_command
 from etcdpilot.state.consumer_records import note_outcome
@@ -230,8 +230,10 @@ def changed_settings(
     if not access.urls:
         return
     try:
-        template = read_template(consumer) if consumer.template else ""
-        after = new_settings(consumer, template, before, access)
+        if consumer.template:
+            after = from_template(consumer.template, read_template(consumer), access)
+        else:
+            after = with_settings(consumer.program, before, access)
     except (OSError, ValueError) as error:
         raise HostFailed(
             consumer.title,

@@ -14,7 +14,7 @@ from etcdpilot.libs.salvage.new_member import empty_wal
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import HostFailed, StalePlanError
 from etcdpilot.model.etcd.answers import MemberAdded, MemberEntry
-from etcdpilot.model.state.membership import MemberState
+from etcdpilot.model.state.membership import MemberState, Quorum
 from etcdpilot.model.steps.member_steps import (
     AddEmptyMember,
     AwaitVote,
@@ -23,7 +23,6 @@ from etcdpilot.model.steps.member_steps import (
     RejoinStep,
     StartEmptyMember,
 )
-from etcdpilot.planning.converge.rejoin import can_add_voter
 from etcdpilot.state.given_up import note_place
 
 ATTEMPTS = 300  # one each second
@@ -118,7 +117,7 @@ class VolumeRejoin:
         listed = len((await self.client.cluster.list()).members)
         states = dict(self.context.before_step.states)
         working = sum(states[x] is MemberState.VOTING for x in states.keys() - {self.step.member})
-        if self.step.as_voter and not can_add_voter(listed, working):
+        if self.step.as_voter and not Quorum(listed + 1, working).holds:
             raise StalePlanError("A start script has added another member.")
         urls, learner = self.place.peer_urls, not self.step.as_voter
         return await self.change_list(lambda client: client.cluster.add(urls, learner=learner))

@@ -16,7 +16,6 @@ from etcdpilot.model.etcd.releases import (
     newest_of,
     refusals_as_upgrade_target,
 )
-from etcdpilot.model.etcd.supported_processors import CONSENT, needs_consent
 from etcdpilot.model.etcd.v2_api import (
     COST_OF_DEFAULT,
     COST_OF_REMOVAL,
@@ -29,10 +28,10 @@ from etcdpilot.model.knowledge import Known
 from etcdpilot.model.next_step import USE_REPAIR
 from etcdpilot.model.plans.plans import PlanningInput, Refusal
 from etcdpilot.model.sentences import listed
-from etcdpilot.model.spec.cluster import ClusterSpec, Directory, MemberSpec
+from etcdpilot.model.spec.cluster import ClusterSpec, Directory
 from etcdpilot.model.state.member_ways import UpgradeFirst
 from etcdpilot.model.state.membership import MemberState
-from etcdpilot.model.state.observation import HostObservation, Observation
+from etcdpilot.model.state.observation import Observation
 from etcdpilot.model.state.recorded_state import LastRun
 from etcdpilot.model.steps.release_steps import (
     CancelDowngrade,
@@ -166,6 +165,7 @@ def version_refusals(inputs: PlanningInput) -> Iterator[Refusal]:
 
 def processor_refusals(inputs: PlanningInput, steps: tuple[Step, ...]) -> Iterator[Refusal]:
     """Refuse an etcd before 3.5 on a processor on which it would not start without a variable."""
+    from etcdpilot.platforms.processor_support import processor_refusal
 
     wanted = inputs.wanted
     if wanted.version is None or not wanted.abilities.installs_binaries:
@@ -363,23 +363,3 @@ def v2_refusals(inputs: PlanningInput, target: Version) -> Iterator[Refusal]:
             ),
             "I19",
         )
-
-
-def processor_refusal(
-    version: Version, member: MemberSpec, host: HostObservation
-) -> Refusal | None:
-    """Only the user can accept what etcd calls unsupported, so etcdpilot does not set the variable
-    in a unit by itself."""
-    processor = host.machine.architecture
-    is_in_unit = any(CONSENT in value for _, value in member.service.settings)
-    has_it_now = host.process is not None and CONSENT in dict(host.process.environment)
-    is_in_own_file = has_it_now and bool(member.service.users_env_file)
-    if not needs_consent(version, processor) or is_in_unit or is_in_own_file:
-        return None
-    return Refusal(
-        f"etcd {version} would not start on {member.name}, whose processor is {processor}.",
-        f"etcd supports {processor} only from 3.5 on. Older releases exit unless {CONSENT} is set.",
-        "Use etcd 3.5 or newer. To run this release anyway, add this below `hosts` in the cluster file:\n"
-        f"    service: {{settings: {{Environment: {CONSENT}={processor}}}}}",
-        "I19",
-    )
