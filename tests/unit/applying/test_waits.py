@@ -8,6 +8,7 @@ from etcdpilot.applying import waits
 from etcdpilot.model.errors import ClusterFailed
 from etcdpilot.model.knowledge import Unknown
 from etcdpilot.model.spec.abilities import OF_SYSTEMD
+from etcdpilot.model.spec.managers import Manager
 from etcdpilot.model.state.observation import EtcdObservation
 from tests.unit.virtual_time import VirtualTime
 
@@ -26,7 +27,7 @@ def test_a_lasting_cause_ends_the_wait_early(monkeypatch, in_its_log, from_peers
     monkeypatch.setattr(waits, "kept_out_causes", AsyncMock(return_value=from_peers))
     monkeypatch.setattr(waits, "time_for_data", AsyncMock(return_value=0))
     clock = VirtualTime()
-    wanted = Mock(abilities=OF_SYSTEMD, members=("a", "b", "c"), former_names=())
+    wanted = Mock(abilities=OF_SYSTEMD, members=("a", "b", "c"), former_names=(), manager=Manager())
 
     async def wait():
         await waits.answers(("a",), Mock(clock=clock, wanted=wanted))
