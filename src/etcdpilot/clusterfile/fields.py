@@ -16,7 +16,6 @@ from datetime import timedelta
 from etcdpilot.files.misplaced_secrets import NOT_A_PATH, is_secret
 from etcdpilot.model.addresses import MemberUrl
 from etcdpilot.model.advice import mention
-from etcdpilot.model.etcd.releases import completed
 from etcdpilot.model.etcd.versions import Version
 from etcdpilot.model.spec.backups import LONGEST, duration_of
 
@@ -323,6 +322,8 @@ def version(text: str) -> str:
     """A release, canonical: `3.5.30`. 3.10 is neither 3.1 nor 3.10.0."""
     example = "3.5.30"
     if not RELEASE.fullmatch(text):
+        from etcdpilot.model.etcd.releases import completed
+
         example = completed(text) if RELEASE.fullmatch(completed(text)) else example
     matched(RELEASE, text, "a release of etcd", f"write all three numbers, such as {example}")
     return str(Version.parse(text))
