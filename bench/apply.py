@@ -32,6 +32,7 @@ from lab.hosts import Lab
 from lab.hosts.installations.own_cluster import Site, fingerprint
 
 FIRST = Budget(1.3, "the script, plus a login for checks")
+FAR_FASTER = Budget(0.4, "more than twice as fast as other tools")
 AGAIN = Budget(0.3, "only that login: no copy, no start")
 PEERS = {"Ansible": by_ansible, "Ansible with Mitogen": by_mitogen, "pyinfra": by_pyinfra}
 Runs = tuple[float, ...]  # the seconds of the first run, and of a second one without changes
@@ -71,7 +72,10 @@ def compare(
     for place, work in enumerate((f"first apply{distance}", f"apply without changes{distance}")):
         times = {name: [each[place] for each in runs[name]] for name in runs}
         for rank, name in enumerate(sorted(peers, key=lambda name: median(times[name]))):
-            report.ratio(work, times["ours"], times[name], name, NO_SLOWER if rank == 0 else None)
+            budget = NO_SLOWER if rank == 0 else None
+            if (work, name) == ("first apply", "pyinfra"):
+                budget = FAR_FASTER
+            report.ratio(work, times["ours"], times[name], name, budget)
         report.ratio(work, times["ours"], script, "a bare script", budgets[place])
 
 

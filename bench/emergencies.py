@@ -74,6 +74,7 @@ def outage(
     by_hand: bool = False,
     raises: bool = False,
     beside: Sequence[str] = (),
+    command: Sequence[str] = ("repair",),
 ) -> Timeline:
     """Cause a fault, cure it, and check that the keys are still there.
 
@@ -86,7 +87,7 @@ def outage(
             "snapshot restore", "snapshot restore --bump-revision 1000000000 --mark-compacted"
         )
     script = ["sh", "-ec", in_parallel([cure, *beside]) if beside else cure]
-    repair = cluster.command("repair", "--yes", *CONSENT.get(fault, ()))
+    repair = cluster.command(*command, "--yes", *CONSENT.get(fault, ()))
     noticed_at = time.monotonic() + SECONDS_TO_NOTICE
     os.sync()  # or the first fsync of the cure would wait for the files of the set-up
     time.sleep(max(0, noticed_at - time.monotonic()))

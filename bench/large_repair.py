@@ -5,6 +5,7 @@ second script also raises the revision. Memory is that of etcdpilot's own proces
 
 The floor of a lost member is the script, while curl fetches a snapshot from each voter and saves
 one of them. It has the transfers that `repair` needs, but diagnoses, checks and compares nothing.
+`member replace` has the same floor.
 
     python -m bench.large_repair [--rounds 3] [--mebibytes 2048] [--faults FAULT ...] [--timelines]
 
@@ -19,7 +20,7 @@ import sys
 from collections.abc import Iterator
 from contextlib import contextmanager
 
-from bench.budgets import LINEAR, LOST_MEMBER, MEMORY, OVER_SCRIPT
+from bench.budgets import LINEAR, MEMORY, OVER_SCRIPT, Budget
 from bench.emergencies import SCRIPT, SILENCE, outage
 from bench.harness import Report, command_line, positive
 from bench.outage_clusters import FAULTS, LOST_MAJORITY, OutageCluster, local_members
@@ -27,6 +28,7 @@ from bench.outage_timeline import Timeline
 from etcdpilot.etcd.sync_client import SyncClient
 
 LOSSES = ("lost-member", "lost-majority")
+OVER_FLOOR = Budget(1.3, "the transfers, plus a third for diagnosing and comparing")
 
 
 @contextmanager
@@ -50,7 +52,7 @@ def transfers(cluster: OutageCluster) -> list[str]:
 
 
 def measure(report: Report, fault: str, mebibytes: int, rounds: int, *, draws: bool) -> None:
-    small, large, script, raising, floor = [], [], [], [], []
+    small, large, script, raising, floor, replaced = [], [], [], [], [], []
     is_rebuild = fault == LOST_MAJORITY
     for _ in range(rounds):
         with filled_cluster(mebibytes // 10) as cluster:
@@ -62,6 +64,7 @@ def measure(report: Report, fault: str, mebibytes: int, rounds: int, *, draws: b
                 raising.append(outage(cluster, fault, by_hand=True, raises=True))
             else:
                 floor.append(outage(cluster, fault, by_hand=True, beside=transfers(cluster)))
+                replaced.append(outage(cluster, fault, command=("member", "replace", "etcd-2")))
         if draws:
             print(f"repair:\n{large[-1].drawn()}\nscript:\n{script[-1].drawn()}")
 
@@ -69,11 +72,13 @@ def measure(report: Report, fault: str, mebibytes: int, rounds: int, *, draws: b
         return [each.first_write if is_rebuild else each.healthy for each in runs]
 
     work, times = f"repair, {fault}, {mebibytes} MiB", seconds(large)
-    report.ratio(work, times, seconds(script), SCRIPT, OVER_SCRIPT if is_rebuild else LOST_MEMBER)
+    report.ratio(work, times, seconds(script), SCRIPT, OVER_SCRIPT if is_rebuild else None)
     if is_rebuild:
         report.ratio(work, times, seconds(raising), "a script that raises the revision")
     else:
-        report.ratio(work, times, seconds(floor), "the floor")
+        report.ratio(work, times, seconds(floor), "the floor", OVER_FLOOR)
+        replace = f"member replace, {mebibytes} MiB"
+        report.ratio(replace, seconds(replaced), seconds(floor), "the floor", OVER_FLOOR)
         report.ratio(f"the floor, {fault}", seconds(floor), seconds(script), SCRIPT)
     report.ratio(work, times, seconds(small), "a tenth of the data", LINEAR)
     report.limit(f"{work}, memory", max(x.megabytes for x in small + large), MEMORY, "MB")

@@ -3,7 +3,8 @@ of data: with `member replace`, and by hand.
 
 By hand: etcdctl removes the member, its data directory is renamed, and etcdctl adds a learner. etcd
 starts with the same certificates and flags as before. etcdctl promotes the learner as soon as etcd
-allows it. The work is done when the new member answers a linearizable read.
+allows it. The work is done when the new member answers a linearizable read. The budget of its
+time is in `bench.large_repair`, which has the floor.
 
     python -m bench.replace [--rounds 3] [--megabytes 500] [--timelines]
 """
@@ -21,7 +22,7 @@ from functools import partial
 from pathlib import Path
 from typing import Any
 
-from bench.budgets import LOST_MEMBER, MEMORY
+from bench.budgets import MEMORY
 from bench.harness import Report, command_line, in_turns, release, run, timed, wait_for
 from bench.local_cluster import etcdpilot_command
 from bench.outage_timeline import follow_successful
@@ -47,14 +48,9 @@ def main() -> int:
     }
     times = in_turns(options.rounds, ways)
     report = Report()
-    report.ratio(
-        f"member replace, {options.megabytes} MB",
-        times["ours"],
-        times["script"],
-        "a script",
-        LOST_MEMBER,
-    )
-    report.limit(f"member replace, {options.megabytes} MB, memory", max(peaks), MEMORY, "MB")
+    work = f"member replace, {options.megabytes} MB"
+    report.ratio(work, times["ours"], times["script"], "a script")
+    report.limit(f"{work}, memory", max(peaks), MEMORY, "MB")
     return report.exit_code
 
 

@@ -7,7 +7,7 @@ wait until they are healthy. After the loss of the quorum, the guide has the sam
 database of the survivor as the snapshot. etcdpilot also checks the snapshot, keeps the old data,
 gives the cluster a new identity, raises the revision, and verifies the result. A second script
 also raises the revision. During `restore`, each member has a writer; the script takes no write from
-its start to its end. The budgets for gigabytes apply from `--megabytes 1700`, which gives 2 GiB.
+its start to its end. The budget of its pause applies from `--megabytes 1700`, which gives 2 GiB.
 
 `--hosts` also measures `recover quorum` over SSH. It needs root on Linux, for the test hosts.
 """
@@ -24,7 +24,7 @@ from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
-from bench.budgets import GIGABYTES_FROM, MEMORY, OVER_SCRIPT, SAME_WORK, WITH_CHECKS, Budget
+from bench.budgets import GIGABYTES_FROM, MEMORY, OVER_SCRIPT, SAME_WORK, Budget
 from bench.harness import (
     Report,
     command_line,
@@ -49,7 +49,7 @@ from lab.support.local.snapshot_lab import fill_in_bulk
 RECOVER_OVER_SSH = Budget(6, "also proves the loss, and compares and keeps all copies")
 PAUSE = Budget(0.5, "the old cluster serves while the snapshot is unpacked")
 RAISING = ("--bump-revision", "1000000000", "--mark-compacted")
-WORK = {"restore": ("restore", WITH_CHECKS), "recover": ("recover quorum", SAME_WORK)}
+WORK = {"restore": ("restore", OVER_SCRIPT), "recover": ("recover quorum", SAME_WORK)}
 OPTIONS = {"quota-backend-bytes": str(8 << 30)}
 
 
@@ -87,7 +87,6 @@ def locally(report: Report, megabytes: int, rounds: int, only: list[str], *, dra
     is_large = megabytes >= GIGABYTES_FROM
     for name in only:
         work, budget = WORK[name]
-        budget = OVER_SCRIPT if is_large and name == "restore" else budget
         report.ratio(work, times[name], times["script"], "a script", budget)
         report.ratio(
             f"{work}, raised", times[name], times["raising"], "a script that raises it too"

@@ -3,7 +3,9 @@
     python -m bench.small_recoveries [--rounds 7] [--mebibytes 10] [--timelines]
 
 In each round, each of the two gets three new members on this machine. The time is that of the whole
-command, which begins 6 s after the fault or the change before it.
+command, which begins 6 s after the fault or the change before it. With 100 keys, a lost member
+counts until all are healthy, and a lost majority until the first write. `--mebibytes 0` measures
+only that.
 """
 
 from __future__ import annotations
@@ -11,21 +13,22 @@ from __future__ import annotations
 import os
 import sys
 import time
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 from functools import partial
 
-from bench.budgets import NO_SLOWER
+from bench.budgets import NO_SLOWER, Budget
+from bench.emergencies import outage
 from bench.harness import (
     LAST_RELEASE,
     Report,
     command_line,
     in_turns,
-    positive,
     run,
     scratch,
     sources,
 )
 from bench.large_repair import filled_cluster
+from bench.outage_clusters import FAULTS
 from bench.outage_timeline import SECONDS_TO_NOTICE, follow_successful
 
 WORK = {  # the members that lose their data, and the command
@@ -34,6 +37,21 @@ WORK = {  # the members that lose their data, and the command
     "restore": ((), "restore saved.db"),
     "repair of a lost majority": ((1, 2), "repair --rebuild"),
 }
+FEW_KEYS = {"lost-member": "healthy", "lost-majority": "first_write"}  # and what ends their time
+HALF = Budget(0.5, "one diagnosis and one reading of the copies, and no fixed waits")
+
+
+def with_few_keys(source: Mapping[str, str], *, draws: bool) -> dict[str, float]:
+    """Return the seconds of each fault, with the etcdpilot that `source` selects."""
+    times = {}
+    with filled_cluster(0) as cluster:
+        cluster.how["env"] |= source
+        for fault, end in FEW_KEYS.items():
+            timeline = outage(cluster, FAULTS[fault])
+            times[fault] = getattr(timeline, end)
+            if draws:
+                print(timeline.drawn())
+    return times
 
 
 def measure_round(source: Mapping[str, str], mebibytes: int, *, draws: bool) -> dict[str, float]:
@@ -55,19 +73,25 @@ def measure_round(source: Mapping[str, str], mebibytes: int, *, draws: bool) -> 
 
 def main() -> int:
     parser = command_line(__doc__, rounds=7)
-    parser.add_argument("--mebibytes", type=positive, default=10, help="of the values")
+    parser.add_argument("--mebibytes", type=int, default=10, help="of the values")
     parser.add_argument("--timelines", action="store_true", help="draw each run")
     options, report = parser.parse_args(), Report()
-    with scratch() as tree:
+
+    def compare(measure: Callable[..., dict[str, float]], size: str, budget: Budget) -> None:
         ways = {
-            name: partial(measure_round, source, options.mebibytes, draws=options.timelines)
-            for name, source in sources(LAST_RELEASE, tree).items()
+            name: partial(measure, each, draws=options.timelines) for name, each in trees.items()
         }
         rounds = in_turns(options.rounds, ways)
-    for work in WORK:
-        ours, released = ([each[work] for each in rounds[name]] for name in ways)
-        title = f"{work}, {options.mebibytes} MiB"
-        report.ratio(title, ours, released, f"commit {LAST_RELEASE}", NO_SLOWER, paired=True)
+        for work in rounds["ours"][0]:
+            ours, released = ([each[work] for each in rounds[name]] for name in ways)
+            title, alternative = f"{work}, {size}", f"commit {LAST_RELEASE}"
+            report.ratio(title, ours, released, alternative, budget, paired=True)
+
+    with scratch() as tree:
+        trees = sources(LAST_RELEASE, tree)
+        compare(with_few_keys, "100 keys", HALF)
+        if mebibytes := options.mebibytes:
+            compare(partial(measure_round, mebibytes=mebibytes), f"{mebibytes} MiB", NO_SLOWER)
     return report.exit_code
 
 
