@@ -8,6 +8,7 @@ from datetime import datetime
 from pathlib import Path
 from typing import TYPE_CHECKING
 
+from etcdpilot.applying.ca_signer import Issue
 from etcdpilot.applying.certificates import issuer_of, keep_client_serials, record_issued
 from etcdpilot.applying.client_files import (
     NewFile,
@@ -26,6 +27,7 @@ from etcdpilot.model.spec.certificates import CertificateFacts, CertificateSpec,
 from etcdpilot.model.spec.cluster import ClusterSpec
 from etcdpilot.model.state.recorded_state import IssuedClient
 from etcdpilot.model.state.serials import KeyOwner
+from etcdpilot.model.steps.consumer_steps import RenewClients
 from etcdpilot.observing.certificates.issued_client_files import (
     SeenClient,
     look_at_client,
@@ -38,9 +40,7 @@ from etcdpilot.state.issued_certificates import issued_to, note_client, reserve_
 from etcdpilot.state.records import CLIENT_CA
 
 if TYPE_CHECKING:
-    from etcdpilot.applying.ca_signer import Issue
     from etcdpilot.applying.context import StepContext
-    from etcdpilot.model.steps.consumer_steps import RenewClients
 
 
 def issue_client(

@@ -3,6 +3,7 @@
 import json
 from typing import TYPE_CHECKING
 
+from etcdpilot.etcd.cluster_connection import ClusterConnection
 from etcdpilot.model.etcd.releases import Line
 from etcdpilot.model.etcd.versions import PATTERN, Version
 from etcdpilot.model.knowledge import Known
@@ -13,7 +14,6 @@ from etcdpilot.observing.probes.same_subject import MemberSession
 
 if TYPE_CHECKING:
     from etcdpilot.applying.context import StepContext
-    from etcdpilot.etcd.cluster_connection import ClusterConnection
 
 ANSWER_SECONDS = 3.0
 DECISION_SECONDS = 15.0  # the leader tries every four seconds

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Mapping
 from copy import replace
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING
@@ -14,6 +14,7 @@ from etcdpilot.drivers.registry import driver_of
 from etcdpilot.etcd.cluster_connection import ClusterConnection
 from etcdpilot.hosts.cluster_hosts import ClusterHosts
 from etcdpilot.model.corrections import MemberCorrection
+from etcdpilot.model.etcd.answers import MemberAdded
 from etcdpilot.model.etcd.versions import Version
 from etcdpilot.model.knowledge import Known
 from etcdpilot.model.plans.agreement import ComparedVoters
@@ -39,11 +40,8 @@ from etcdpilot.state.journal import Journal
 from etcdpilot.state.records import IDENTITY, ROLLOUT, Identity
 
 if TYPE_CHECKING:
-    from collections.abc import Mapping
-
     from etcdpilot.backups.saving import Saved
     from etcdpilot.drivers.member_volume import RejoinVolume
-    from etcdpilot.model.etcd.answers import MemberAdded
 
 NOW_SECONDS = 0.05
 

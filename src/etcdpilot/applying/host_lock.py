@@ -23,8 +23,6 @@ its very next instruction, which sends the call. etcd has no way to make a membe
 on a lock.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator, Mapping
 from contextlib import asynccontextmanager, suppress

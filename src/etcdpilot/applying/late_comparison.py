@@ -22,11 +22,11 @@ from etcdpilot.model.etcd.comparison import Difference, Digests
 from etcdpilot.model.plans.agreement import unread_refusal
 from etcdpilot.model.steps.member_steps import AddLearner, PromoteLearner, RemoveMember
 from etcdpilot.model.steps.step_facts import DataEffect, Trait, affected
+from etcdpilot.model.steps.steps import Step
 from etcdpilot.observing.members.voter_keys import AskedMembers, ask_members
 
 if TYPE_CHECKING:
     from etcdpilot.applying.context import StepContext
-    from etcdpilot.model.steps.steps import Step
 
 COMPARING = "comparing the keys of the members"
 

@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING
 
 from etcdpilot.applying.cluster_versions import cluster_version
 from etcdpilot.applying.health import PREFIX, write_proof
+from etcdpilot.etcd.cluster_connection import ClusterConnection
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import ClusterFailed
 from etcdpilot.model.etcd.releases import LAST_OF_OLD
@@ -20,7 +21,6 @@ from etcdpilot.observing.members.member_status import ask
 
 if TYPE_CHECKING:
     from etcdpilot.applying.context import StepContext
-    from etcdpilot.etcd.cluster_connection import ClusterConnection
     from etcdpilot.model.steps.release_steps import CheckOldRelease
 
 PATIENCE = 60.0

@@ -1,7 +1,5 @@
 """Stops and starts the control plane on the nodes of kubeadm, and renews their certificates."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass, field
 from functools import partial

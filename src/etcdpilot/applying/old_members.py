@@ -12,6 +12,7 @@ from etcdpilot.hosts.concurrency import gather_all
 from etcdpilot.libs.identifiers import as_hex
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import PLAN_AGAIN, EtcdpilotError, HostFailed, Refused, StalePlanError
+from etcdpilot.model.etcd.answers import MemberStatus
 from etcdpilot.model.knowledge import Known
 from etcdpilot.model.member_refs import earlier, plain_name
 from etcdpilot.model.sentences import listed
@@ -24,7 +25,6 @@ from etcdpilot.state.restores import note_restore, recovery_folder
 
 if TYPE_CHECKING:
     from etcdpilot.applying.context import StepContext
-    from etcdpilot.model.etcd.answers import MemberStatus
 
 Hosts = dict[str, HostObservation]
 # For the host of a lost member. Most are gone for good, and waiting prolongs the outage.

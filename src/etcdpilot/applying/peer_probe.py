@@ -4,8 +4,6 @@ Removing an unreachable member again would need a quorum. So a temporary etcd li
 before it is added, and every voter's host makes a handshake with it, and the other way round.
 """
 
-from __future__ import annotations
-
 import asyncio
 import tempfile
 from contextlib import AsyncExitStack

@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING
 from etcdpilot.applying.health import prove
 from etcdpilot.applying.members import hand_over_first
 from etcdpilot.applying.waits import answers, time_for_data
+from etcdpilot.etcd.cluster_connection import ClusterConnection
 from etcdpilot.etcd.errors import Compacted, EtcdError, Unavailable, UnknownOutcome
 from etcdpilot.etcd.transport.failures import is_answer_lost
 from etcdpilot.libs.identifiers import as_hex
@@ -19,7 +20,9 @@ from etcdpilot.model.etcd.space import FULL, NEARLY_FULL, seconds_for
 from etcdpilot.model.knowledge import Known, Unknown
 from etcdpilot.model.next_step import USE_REPAIR
 from etcdpilot.model.reports.database_room import room_remedy, usage_text
+from etcdpilot.model.spec.cluster import ClusterSpec
 from etcdpilot.model.state.membership import LAGGING
+from etcdpilot.model.state.observation import EtcdObservation
 from etcdpilot.model.state.restore_record import DEFAULT_QUOTA
 from etcdpilot.model.steps.space_steps import (
     CompactHistory,
@@ -34,9 +37,6 @@ from etcdpilot.observing.members.member_status import ask
 
 if TYPE_CHECKING:
     from etcdpilot.applying.context import StepContext
-    from etcdpilot.etcd.cluster_connection import ClusterConnection
-    from etcdpilot.model.spec.cluster import ClusterSpec
-    from etcdpilot.model.state.observation import EtcdObservation
 
 COMPACTING_SECONDS = 300.0
 CONFIRMING_SECONDS = 5.0

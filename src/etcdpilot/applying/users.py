@@ -12,6 +12,7 @@ from typing import TYPE_CHECKING, assert_never
 
 from etcdpilot.applying import root_password
 from etcdpilot.applying.consumer_checks import check_since, lasting_failure, text_on
+from etcdpilot.applying.context import StepContext
 from etcdpilot.applying.patroni_keys import lease_age
 from etcdpilot.etcd.errors import Denied, NotFound, Rejected
 from etcdpilot.hosts.consumer_host import open_consumer
@@ -51,7 +52,6 @@ from etcdpilot.state.user_passwords import (
 from etcdpilot.state.watch_records import recorded_watches
 
 if TYPE_CHECKING:
-    from etcdpilot.applying.context import StepContext
     from etcdpilot.etcd.api.auth import Auth
 
 STILL_WORKS_SECONDS = 40.0  # Patroni asks etcd every 10 s

@@ -13,13 +13,13 @@ from etcdpilot.model.etcd.v2_summary import digest_of
 from etcdpilot.model.knowledge import Absent, Known, Unknown
 from etcdpilot.model.sentences import quoted
 from etcdpilot.model.spec.cluster import ClusterSpec, Directory
+from etcdpilot.model.state.restore_record import Restore
 from etcdpilot.model.steps.release_steps import DropV2Store
 from etcdpilot.observing.clock import Clock
 from etcdpilot.state.restores import has_switched, note_restore
 
 if TYPE_CHECKING:
     from etcdpilot.applying.context import StepContext
-    from etcdpilot.model.state.restore_record import Restore
 
 READS = 5  # of a log that is being written
 REPORTED = 500  # keys between two lines of progress

@@ -1,7 +1,5 @@
 """A shared state in an object store. Its callers are not asynchronous, so these requests block."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import time

@@ -1,7 +1,5 @@
 """Decrypts a backup, or any other file of age, into a temporary file."""
 
-from __future__ import annotations
-
 import hashlib
 import os
 import tempfile

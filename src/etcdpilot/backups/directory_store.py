@@ -4,8 +4,6 @@ A file is written to `.drafts`, flushed, and then gets its name by a hard link. 
 that cannot replace an existing file. Incomplete files stay in `.drafts`, and are not listed.
 """
 
-from __future__ import annotations
-
 import asyncio
 import errno
 import io

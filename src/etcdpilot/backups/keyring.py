@@ -26,6 +26,7 @@ from etcdpilot.libs.snapshot.values import Manifest, Signature
 from etcdpilot.model.errors import SpecError
 from etcdpilot.model.inputs import DECRYPTION_KEY
 from etcdpilot.model.spec.backups import BackupKeys
+from etcdpilot.model.spec.cluster import ClusterSpec
 from etcdpilot.model.state.generations import Outdatedness, Settings
 from etcdpilot.state.directory import LockedState, StateFolder
 from etcdpilot.state.lock import locked
@@ -33,7 +34,6 @@ from etcdpilot.state.records import BACKUP_KEY, BACKUP_SIGNING, SigningKey, dama
 
 if TYPE_CHECKING:
     from etcdpilot.libs.envelope.age_keys import AgeIdentity
-    from etcdpilot.model.spec.cluster import ClusterSpec
 
 # From the command line. They hold for every backup that the command reads, wherever it finds one.
 KEY_FILES: ContextVar[tuple[str, ...]] = ContextVar("key_files", default=())

@@ -6,8 +6,6 @@ the first. Each ID is a timeline. With a `token` in the cluster file, two cluste
 ID, so the names of their lineages and timelines end with `-` and a random suffix.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterable, Mapping, Sequence
 from contextlib import suppress
 from contextvars import ContextVar

@@ -1,8 +1,6 @@
 """Makes a plain snapshot of whatever users have as a backup. Every command that reads a snapshot
 gets it from here: see `readable`. The input is never changed."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 import re

@@ -1,8 +1,6 @@
 """What differs between the object stores of Amazon, Google and Microsoft: their settings, and where
 their credentials come from. The cluster file wins over the environment."""
 
-from __future__ import annotations
-
 import configparser
 import json
 import re

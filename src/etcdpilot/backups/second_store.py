@@ -1,7 +1,5 @@
 """Copies backups to a second store, as they are: this needs no key."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable, Sequence
 from contextlib import suppress

@@ -1,7 +1,5 @@
 """Chooses the member that provides a snapshot."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Iterator, Mapping
 

@@ -1,8 +1,6 @@
 """The temporary files of a new backup. An encrypted one is verified as a plain file on this
 machine, and only its encrypted form gets near the store."""
 
-from __future__ import annotations
-
 import errno
 import hashlib
 import os

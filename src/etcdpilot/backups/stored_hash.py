@@ -3,8 +3,6 @@
 The manifest has the SHA-256 of the stored bytes, so an encrypted backup needs no key.
 """
 
-from __future__ import annotations
-
 import asyncio
 import hashlib
 import time

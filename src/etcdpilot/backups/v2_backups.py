@@ -23,11 +23,11 @@ from etcdpilot.model.errors import ClusterFailed, SpecError
 from etcdpilot.model.etcd.v2_api import REMOVED, V2Content, V2Logins, V2Node
 from etcdpilot.model.etcd.v2_summary import gaps_of
 from etcdpilot.model.etcd.versions import Version
+from etcdpilot.model.spec.cluster import ClusterSpec
 
 if TYPE_CHECKING:
     from etcdpilot.etcd.cluster_connection import ClusterConnection
     from etcdpilot.hosts.cluster_hosts import ClusterHosts
-    from etcdpilot.model.spec.cluster import ClusterSpec
 
 
 class V2Export(Struct, frozen=True):

@@ -1,7 +1,5 @@
 """Counts the lines of a log that have one meaning, and judges what can have caused them."""
 
-from __future__ import annotations
-
 import re
 from dataclasses import dataclass, field
 from enum import Enum, auto

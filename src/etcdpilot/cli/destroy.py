@@ -22,11 +22,11 @@ from etcdpilot.console.selecting.shared_options import yes_i_mean
 from etcdpilot.console.text import wrapped
 from etcdpilot.model.advice import Advice, Command, Remedy
 from etcdpilot.model.errors import Refused, SpecError
+from etcdpilot.model.plans.plans import Plan
 from etcdpilot.model.reports.way_back import WayBack, by_restore
 from etcdpilot.model.sentences import listed
 
 if TYPE_CHECKING:
-    from etcdpilot.model.plans.plans import Plan
     from etcdpilot.workflows.context.cluster_context import ClusterContext
     from etcdpilot.workflows.members.cluster_removal import Destroyed
 

@@ -32,12 +32,12 @@ from etcdpilot.console.selecting.tab_completion import complete_members
 from etcdpilot.console.text import columns
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import Refused
+from etcdpilot.model.reports.status import Status
 from etcdpilot.model.spec.cluster import ClusterSpec, Discovery, Dns
 from etcdpilot.rendering import dns_records
 from etcdpilot.workflows.context.cluster import Cluster, require_records
 
 if TYPE_CHECKING:
-    from etcdpilot.model.reports.status import Status
     from etcdpilot.workflows.change.interface import Change
 
 UNKNOWN = "The members of this cluster are not known here."

@@ -1,7 +1,5 @@
 """`migrate` moves a running cluster to other machines."""
 
-from __future__ import annotations
-
 import asyncio
 from pathlib import Path
 from typing import Any

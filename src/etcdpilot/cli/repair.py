@@ -14,10 +14,10 @@ from etcdpilot.console.selecting import invocation
 from etcdpilot.console.selecting.shared_options import TOOLS_IMAGE, data_directory
 from etcdpilot.model.code_names import OPTION_NOT_HONOURED
 from etcdpilot.model.errors import EtcdpilotError, Refused
+from etcdpilot.model.next_step import Option
 
 if TYPE_CHECKING:
     from etcdpilot.console.repair.terminal import RepairTerminal
-    from etcdpilot.model.next_step import Option
     from etcdpilot.workflows.members.adoption_options import AdoptionOptions
     from etcdpilot.workflows.repair.interface import RepairRun
 

@@ -1,7 +1,5 @@
 """`status`: shows the state of every member."""
 
-from __future__ import annotations
-
 import sys
 
 import click

@@ -28,6 +28,7 @@ from etcdpilot.model.addresses import MemberUrl
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import SpecError
 from etcdpilot.model.next_step import is_by_hand, next_action
+from etcdpilot.model.plans.plans import Plan, Refusal
 from etcdpilot.model.sentences import listed
 from etcdpilot.model.spec.cluster import Directory
 from etcdpilot.releases.local_binaries import named
@@ -35,7 +36,6 @@ from etcdpilot.workflows.context.cluster import Cluster
 from etcdpilot.workflows.context.new_local_cluster import begin_local
 
 if TYPE_CHECKING:
-    from etcdpilot.model.plans.plans import Plan, Refusal
     from etcdpilot.workflows.change.interface import ChangeOutcome
 
 

@@ -5,8 +5,6 @@ comments change the indentation and move comments. The result is read again, and
 contains exactly the intended change.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Mapping, Sequence
 from copy import replace

@@ -1,7 +1,5 @@
 """Repeats the edits of a command in a cluster file that has further edits of its user."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from typing import Any
 

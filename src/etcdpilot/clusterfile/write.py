@@ -12,6 +12,7 @@ from etcdpilot.model.errors import SpecError
 from etcdpilot.model.spec.backups import INITIAL_KEEP
 from etcdpilot.model.spec.cluster import USUAL_NAME
 from etcdpilot.model.spec.logins import HostArgument
+from etcdpilot.model.spec.pods import OFFICIAL_IMAGE
 
 SCHEMA_LINE = """\
 # For help in your editor: etcdpilot schema > etcdpilot.schema.json
@@ -69,7 +70,6 @@ def pods_file(namespace: str, *, name: str, version: str, context: str, image: s
     """The same for members in Kubernetes."""
     from etcdpilot.clusterfile import pods
     from etcdpilot.clusterfile.load import load
-    from etcdpilot.model.spec.pods import OFFICIAL_IMAGE
 
     wrong: list[str] = []
     _check(wrong, "--name", fields.name, name, needed=True)

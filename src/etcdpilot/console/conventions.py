@@ -1,8 +1,6 @@
 """What every command gets without asking for it: --verbose, --timeout, and help that breaks no
 word."""
 
-from __future__ import annotations
-
 import os
 import re
 import sys

@@ -21,7 +21,7 @@ from etcdpilot.model.advice import Remedy, rendered
 from etcdpilot.model.advice_json import remedy_fields
 from etcdpilot.model.json_values import to_json
 from etcdpilot.model.selection import Selection
-from etcdpilot.model.state.membership import Membership
+from etcdpilot.model.state.membership import Membership, Quorum
 
 if TYPE_CHECKING:  # most commands that import this module need neither plans nor steps
     from etcdpilot.model.findings import Finding
@@ -33,7 +33,6 @@ if TYPE_CHECKING:  # most commands that import this module need neither plans no
     from etcdpilot.model.reports.status import MemberRow, Status
     from etcdpilot.model.state.indirect_endpoints import Entrance
     from etcdpilot.model.state.locks import RunningChange
-    from etcdpilot.model.state.membership import Quorum
     from etcdpilot.model.steps.steps import Step
 
 

@@ -7,6 +7,7 @@ import json
 import os
 import re
 import sys
+import traceback
 from copy import replace
 from pathlib import Path
 from typing import TYPE_CHECKING, cast
@@ -147,7 +148,6 @@ def usual_places() -> str:
 def save_traceback(error: Exception) -> str:
     """Write the traceback to a new file. Returns its path."""
     import tempfile
-    import traceback
 
     try:
         with tempfile.NamedTemporaryFile(

@@ -6,8 +6,6 @@ it. So the signal itself is recorded. Python's handler stays: asyncio cancels it
 finds that one.
 """
 
-from __future__ import annotations
-
 import _thread
 import os
 import signal

@@ -1,7 +1,5 @@
 """Shows a restore of members that somebody else runs, on the screen that every restore has."""
 
-from __future__ import annotations
-
 import time
 from collections.abc import Collection
 from contextlib import AbstractAsyncContextManager

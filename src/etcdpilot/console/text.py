@@ -2,6 +2,7 @@
 
 import sys
 from collections.abc import Iterable, Sequence
+from textwrap import TextWrapper
 
 import click
 
@@ -39,8 +40,6 @@ def wrapped(start: str, text: Advice, *, err: bool = False) -> str:
     width = terminal_width()
     if len(start) + len(text) <= width:
         return start + text
-    from textwrap import TextWrapper
-
     lines = TextWrapper(
         width,
         initial_indent=start,

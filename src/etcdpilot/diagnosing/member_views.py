@@ -17,6 +17,7 @@ from etcdpilot.diagnosing.wording.option_edits import installed_as
 from etcdpilot.libs.identifiers import as_hex
 from etcdpilot.model.member_refs import plain_name, retired
 from etcdpilot.model.repair_picture import Seat
+from etcdpilot.model.reports.evidence import ClusterEvidence
 from etcdpilot.model.reports.member_view import HostAccess, MemberView
 from etcdpilot.model.state.member_state import Standing
 from etcdpilot.model.state.membership import MemberState
@@ -24,7 +25,6 @@ from etcdpilot.platforms.registry import platform_of
 
 if TYPE_CHECKING:
     from etcdpilot.model.plans.plans import PlanningInput
-    from etcdpilot.model.reports.evidence import ClusterEvidence
 
 
 def member_views(

@@ -1,7 +1,5 @@
 """Starts and removes the temporary pods of one member."""
 
-from __future__ import annotations
-
 import asyncio
 import secrets
 from collections.abc import AsyncIterator, Awaitable, Callable, Mapping, Sequence

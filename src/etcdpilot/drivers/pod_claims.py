@@ -2,8 +2,6 @@
 generation in its name. No claim has an owner, and only `backup prune` deletes one that a member
 has used."""
 
-from __future__ import annotations
-
 import secrets
 from collections.abc import Iterable
 from dataclasses import dataclass

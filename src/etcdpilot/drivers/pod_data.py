@@ -4,8 +4,6 @@ A restore fills a new claim while the member still runs with its old one, and ne
 image. Nothing in that image can print a file, so a copy needs another one with a shell.
 """
 
-from __future__ import annotations
-
 import asyncio
 import os
 import secrets

@@ -1,7 +1,5 @@
 """The objects of one member in Kubernetes, as they are now."""
 
-from __future__ import annotations
-
 import asyncio
 import hashlib
 import json

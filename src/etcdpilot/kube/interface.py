@@ -1,7 +1,5 @@
 """The kinds, results and errors of Kubernetes' API. Objects are the plain values of their JSON."""
 
-from __future__ import annotations
-
 from typing import Any, Literal, Protocol
 
 from msgspec import Struct

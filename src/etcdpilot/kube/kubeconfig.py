@@ -1,8 +1,6 @@
 """Finds the API server and the login as kubectl does: --kubeconfig, then the files of $KUBECONFIG,
 then ~/.kube/config, then the service account of our own pod."""
 
-from __future__ import annotations
-
 import base64
 import binascii
 import os

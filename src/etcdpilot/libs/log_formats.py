@@ -1,8 +1,6 @@
 """Parses a line of a log: first what a journal or a container runtime has put around it, and then
 the format of the program."""
 
-from __future__ import annotations
-
 import json
 import re
 from collections.abc import Iterable, Iterator, Mapping

@@ -1,7 +1,5 @@
 """Asks the user while other tasks continue."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 import termios

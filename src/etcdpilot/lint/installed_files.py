@@ -1,7 +1,5 @@
 """Reads the files of one installed member together, and changes options where they take effect."""
 
-from __future__ import annotations
-
 import json
 import re
 import shlex

@@ -1,7 +1,5 @@
 """Applies all rules to all texts, and corrects the texts."""
 
-from __future__ import annotations
-
 import re
 from collections import Counter, defaultdict
 from collections.abc import Iterator, Sequence

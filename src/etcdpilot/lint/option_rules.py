@@ -1,7 +1,5 @@
 """Rules about single options of etcd: do they exist, and should they be there?"""
 
-from __future__ import annotations
-
 import re
 from bisect import bisect_right
 from collections import Counter

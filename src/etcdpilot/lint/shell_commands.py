@@ -1,7 +1,5 @@
 """Reads command lines of shells into words, and remembers where each word is."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator
 from copy import replace

@@ -1,7 +1,5 @@
 """Texts to check, places in them, and corrections."""
 
-from __future__ import annotations
-
 import re
 from bisect import bisect_right
 from collections import Counter, defaultdict

@@ -8,8 +8,6 @@ is ever read back from advice. So advice may be reworded, reordered or blanked, 
 changes. A command that a rule only prints states nothing, so `repair` never runs it.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from enum import Enum
 

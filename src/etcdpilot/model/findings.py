@@ -1,7 +1,5 @@
 """Findings: what is wrong, why it matters, and what to do."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from copy import replace
 from dataclasses import dataclass, field

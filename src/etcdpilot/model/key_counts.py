@@ -1,7 +1,5 @@
 """Says by prefix what happens to the keys if one copy of the data replaces another."""
 
-from __future__ import annotations
-
 from msgspec import Struct
 
 from etcdpilot.model.sentences import printable

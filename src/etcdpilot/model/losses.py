@@ -1,7 +1,5 @@
 """Holds what a person must know before they accept a loss: its cause, the copies, and the keys."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping
 from datetime import datetime
 from enum import Enum

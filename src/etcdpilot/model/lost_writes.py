@@ -1,7 +1,5 @@
 """Describes writes that a new cluster would lack, as values that a consent can cover."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass, field
 from enum import Enum, auto
 

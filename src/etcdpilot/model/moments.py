@@ -1,7 +1,5 @@
 """A moment in the history of a cluster, as a user names it."""
 
-from __future__ import annotations
-
 import re
 from datetime import datetime, timedelta
 

@@ -4,8 +4,6 @@ A `Picture` is the state of a cluster, reduced to the few facts that decide its 
 the answer: a `Cure`, such as a start or a rejoin, and the members that get it.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Collection
 from copy import replace
 from enum import Enum, auto

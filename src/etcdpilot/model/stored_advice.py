@@ -1,7 +1,5 @@
 """How records keep advice with commands, so that it can be shown for any selection."""
 
-from __future__ import annotations
-
 from msgspec import Struct
 from msgspec.structs import asdict
 

@@ -3,15 +3,13 @@
 All hosts are asked at once. A host or a probe that fails is left out, so that it refuses nothing.
 """
 
-from __future__ import annotations
-
 import asyncio
 import posixpath
 from collections.abc import AsyncIterator, Sequence
 from contextlib import AsyncExitStack, asynccontextmanager, suppress
 from copy import replace
-from typing import TYPE_CHECKING
 
+from etcdpilot.hosts.cluster_hosts import ClusterHosts
 from etcdpilot.hosts.scripts.script_output import Answers, complete_answers
 from etcdpilot.hosts.setup import measurements
 from etcdpilot.hosts.setup.measurements import CONDITIONS
@@ -19,14 +17,11 @@ from etcdpilot.hosts.setup.service_trial import service_problem
 from etcdpilot.model.addresses import MemberUrl, is_address
 from etcdpilot.model.errors import HostFailed
 from etcdpilot.model.reports.host_checks import Firewall, HostConditions, Link
+from etcdpilot.model.spec.cluster import MemberSpec
 from etcdpilot.model.state.locks import printable
 from etcdpilot.observing.dns_lookups import host_of
 from etcdpilot.observing.probes import open_ports
 from etcdpilot.rendering.guard import guard_path
-
-if TYPE_CHECKING:
-    from etcdpilot.hosts.cluster_hosts import ClusterHosts
-    from etcdpilot.model.spec.cluster import MemberSpec
 
 Accepting = frozenset[open_ports.Place]
 

@@ -5,8 +5,6 @@ The mirror, and the key that its package lists are signed with, come from the ma
 configuration.
 """
 
-from __future__ import annotations
-
 import hashlib
 import re
 import shutil

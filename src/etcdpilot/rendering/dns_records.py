@@ -1,7 +1,5 @@
 """DNS records for a start with DNS, as a BIND zone, for dnsmasq, or as JSON."""
 
-from __future__ import annotations
-
 from msgspec import Struct
 
 from etcdpilot.model.addresses import MemberUrl, is_address

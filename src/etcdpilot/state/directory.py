@@ -3,8 +3,6 @@
 `StateFolder` reads the records that `records.py` declares. `LockedState` also writes them.
 """
 
-from __future__ import annotations
-
 import os
 from collections.abc import Callable
 from contextlib import suppress

@@ -1,7 +1,5 @@
 """One object of Kubernetes that belongs to the state of a cluster, for synchronous callers."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 from collections.abc import Awaitable, Callable, Mapping

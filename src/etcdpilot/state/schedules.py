@@ -4,8 +4,6 @@ A unit belongs to the state directory that its command names. Its own name prove
 rehearsal, or a second cluster, may have the same one.
 """
 
-from __future__ import annotations
-
 import os
 import shlex
 import zlib

@@ -6,8 +6,6 @@ key is made, and the one before endorses it. So a cluster file with an earlier k
 state, and one with the new key refuses whatever the earlier key signs.
 """
 
-from __future__ import annotations
-
 import base64
 import hashlib
 import json

@@ -22,6 +22,8 @@ from etcdpilot.etcd.transport.channels import Tls
 from etcdpilot.hosts.local import LocalHost
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import ClusterFailed
+from etcdpilot.model.etcd.versions import Version
+from etcdpilot.model.knowledge import Known
 from etcdpilot.model.spec.cluster import ClusterSpec
 from etcdpilot.releases.etcdctl_program import EtcdctlConnection, environment_for, find_etcdctl
 from etcdpilot.state.directory import StateFolder
@@ -287,7 +289,6 @@ class LocalCluster:
             await self._host(member.name).stop("")
 
     async def _restart(self, names: list[str]) -> None:
-        from etcdpilot.model.knowledge import Known
         from etcdpilot.observing.members.member_status import ask
         from etcdpilot.observing.recorded_state import open_connection
 
@@ -325,7 +326,6 @@ def path_of(etcd: str | None) -> str | None:
     is not available."""
     if etcd is None or not re.fullmatch(r"v?\d+\.\d+\.\d+", etcd):
         return etcd
-    from etcdpilot.model.etcd.versions import Version
     from etcdpilot.releases.automatic import find_release
     from etcdpilot.releases.local_binaries import HERE
 

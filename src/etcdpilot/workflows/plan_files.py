@@ -5,8 +5,6 @@ they were when it was made. Files with passwords are not among them: others coul
 with its digest.
 """
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterator, Mapping
 from contextlib import contextmanager

@@ -1,7 +1,5 @@
 """Deletes the old end of chains. What stays can still be restored."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Iterator, Sequence
 from contextlib import suppress

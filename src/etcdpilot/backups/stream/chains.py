@@ -4,8 +4,6 @@ A stretch is the segments that name the same base. Their heads say where it begi
 all stretches takes two segments for each.
 """
 
-from __future__ import annotations
-
 import asyncio
 import math
 from collections import defaultdict, deque

@@ -1,8 +1,6 @@
 """Makes the snapshot of a recorded moment from a base and its segments, and checks it against a
 hash of keys that etcd gave while it was recorded."""
 
-from __future__ import annotations
-
 import asyncio
 import tempfile
 import threading

@@ -1,8 +1,6 @@
 """Finds the periods that can be restored, the newest data, and the revision and the base for a
 moment."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from copy import replace
 from datetime import datetime, timedelta

@@ -1,7 +1,5 @@
 """`backup stream`: records every change of a cluster."""
 
-from __future__ import annotations
-
 import asyncio
 import signal
 from contextlib import suppress

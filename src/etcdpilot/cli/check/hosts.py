@@ -1,11 +1,9 @@
 """`check hosts`: measures whether hosts are good enough for etcd."""
 
-from __future__ import annotations
-
 import asyncio
 import sys
 from copy import replace
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 import click
 from msgspec.structs import asdict
@@ -13,14 +11,11 @@ from msgspec.structs import asdict
 from etcdpilot.console.documents import finding_document
 from etcdpilot.console.selecting.invocation import FILE, OUTPUT, Invocation, shared
 from etcdpilot.console.text import clean, columns, mark, more_about
+from etcdpilot.model.advice import Remedy
 from etcdpilot.model.reports.finding_groups import folded, merged
 from etcdpilot.model.reports.hardware import Load
-from etcdpilot.model.reports.host_checks import percentile
+from etcdpilot.model.reports.host_checks import HostCheck, HostReport, percentile
 from etcdpilot.model.units import milliseconds, size
-
-if TYPE_CHECKING:
-    from etcdpilot.model.reports.host_checks import HostCheck, HostReport
-
 
 LOADS = ("small", "medium", "large")
 
@@ -56,7 +51,6 @@ def hosts(call: Invocation, load: str) -> None:
 
 def as_text(report: HostReport) -> str:
     from etcdpilot.console.findings.diagnosis_output import finding_text
-    from etcdpilot.model.advice import Remedy
 
     parts = []
     if report.hosts:

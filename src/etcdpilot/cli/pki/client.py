@@ -1,12 +1,9 @@
 """`pki client`: issues client certificates."""
 
-from __future__ import annotations
-
 import re
 from copy import replace
 from datetime import timedelta
 from pathlib import Path
-from typing import TYPE_CHECKING
 
 import click
 
@@ -19,12 +16,9 @@ from etcdpilot.console.text import clean, mark
 from etcdpilot.files.atomic_writes import find_owner
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import SpecError
+from etcdpilot.model.spec.cluster import ClusterSpec
+from etcdpilot.model.state.recorded_state import IssuedClient
 from etcdpilot.pki.client_options import ClientOptions
-
-if TYPE_CHECKING:
-    from etcdpilot.model.spec.cluster import ClusterSpec
-    from etcdpilot.model.state.recorded_state import IssuedClient
-
 
 NAME = re.compile(r"[A-Za-z0-9][A-Za-z0-9._-]{0,62}")
 PARTS = ("C", "ST", "L", "O", "OU")

@@ -26,12 +26,12 @@ from etcdpilot.console.selecting.invocation import (
 )
 from etcdpilot.console.selecting.shared_options import yes_i_mean
 from etcdpilot.model.advice import Advice, Command, Remedy
+from etcdpilot.model.plans.plans import Plan
 from etcdpilot.model.steps.consumer_steps import UpdateConsumer
 from etcdpilot.model.steps.steps import StopMembers
 from etcdpilot.workflows.context.cluster import Cluster
 
 if TYPE_CHECKING:
-    from etcdpilot.model.plans.plans import Plan
     from etcdpilot.workflows.context.cluster_context import ClusterContext
 
 

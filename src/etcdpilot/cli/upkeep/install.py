@@ -1,12 +1,9 @@
 """`upkeep install`: run the maintenance regularly, with a systemd timer on this machine or with
 cron. With a store and a recovery key, it first sets up encrypted backups."""
 
-from __future__ import annotations
-
 import asyncio
 from copy import replace
 from pathlib import Path
-from typing import TYPE_CHECKING
 
 import click
 
@@ -23,14 +20,12 @@ from etcdpilot.console.results.timer_output import print_installed, print_remove
 from etcdpilot.console.selecting.invocation import DRY_RUN, FILE, OUTPUT, Invocation, shared
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import HostFailed
+from etcdpilot.rendering.schedule import Job
 from etcdpilot.workflows.context.cluster import Cluster
 from etcdpilot.workflows.context.dry_run import DryRunEnded
 from etcdpilot.workflows.timers.exporter_service import exporter_address
 from etcdpilot.workflows.timers.systemd_timer import make_writable, require_systemd
 from etcdpilot.workflows.upkeep.protection import ProtectionRequest
-
-if TYPE_CHECKING:
-    from etcdpilot.rendering.schedule import Job
 
 
 @click.command()

@@ -1,7 +1,5 @@
 """The first half of `upkeep install --store`: the key, the cluster file, and the first backup."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 from pathlib import Path

@@ -23,14 +23,14 @@ from etcdpilot.console.text import clean, wrapped
 from etcdpilot.libs.prompts import ask_in_own_thread
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import ClusterFailed, Refused
+from etcdpilot.model.plans.events import Event
+from etcdpilot.model.plans.plans import Plan
+from etcdpilot.model.reports.way_back import WayBack
 from etcdpilot.model.sentences import listed
+from etcdpilot.workflows.context.cluster import Cluster
 
 if TYPE_CHECKING:
-    from etcdpilot.model.plans.events import Event
-    from etcdpilot.model.plans.plans import Plan
-    from etcdpilot.model.reports.way_back import WayBack
     from etcdpilot.workflows.change.interface import Change, ChangeOutcome
-    from etcdpilot.workflows.context.cluster import Cluster
     from etcdpilot.workflows.context.cluster_context import ClusterContext
 
 # Returns if the user agrees, and raises Refused otherwise.

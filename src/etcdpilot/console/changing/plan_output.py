@@ -1,7 +1,5 @@
 """Shows plans, and their steps while they are carried out."""
 
-from __future__ import annotations
-
 import os
 import re
 import sys
@@ -9,7 +7,6 @@ import time
 from collections.abc import Iterable, Iterator
 from copy import replace
 from pathlib import Path
-from typing import TYPE_CHECKING
 
 import click
 
@@ -19,7 +16,7 @@ from etcdpilot.console.findings.status_output import quorum_text
 from etcdpilot.console.text import clean, indented, marked, more_about, terminal_width, wrapped
 from etcdpilot.libs.countdown import time_left
 from etcdpilot.model.advice import Command, Remedy
-from etcdpilot.model.etcd.etcd_option_table import OptionKind
+from etcdpilot.model.etcd.etcd_option_table import Option, OptionKind
 from etcdpilot.model.etcd.v2_api import ENABLE_V2
 from etcdpilot.model.next_step import ending_with_repair, first_repair
 from etcdpilot.model.plans import events
@@ -28,14 +25,11 @@ from etcdpilot.model.reports.progress import report
 from etcdpilot.model.sentences import listed
 from etcdpilot.model.spec.cluster import ClusterSpec
 from etcdpilot.model.state.member_state import described
+from etcdpilot.model.state.membership import Quorum
 from etcdpilot.model.state.restore_record import DEFAULT_QUOTA
 from etcdpilot.model.steps.step_facts import Trait
 from etcdpilot.model.steps.steps import FreeHosts, Step, WriteFiles
 from etcdpilot.model.units import plural, size
-
-if TYPE_CHECKING:
-    from etcdpilot.model.etcd.etcd_option_table import Option
-    from etcdpilot.model.state.membership import Quorum
 
 
 def plan_text(plan: Plan, *, details: bool = False) -> str:

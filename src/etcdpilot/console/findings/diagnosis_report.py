@@ -3,8 +3,6 @@
 It names members, addresses, versions and sizes. It has no keys, values, passwords or certificates.
 """
 
-from __future__ import annotations
-
 import re
 from html import escape
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Shows the result of `status`."""
 
-from __future__ import annotations
-
 from copy import replace
 
 from etcdpilot.console.advice import shown

@@ -9,10 +9,10 @@ from typing import TYPE_CHECKING
 from etcdpilot.model.losses import SHOWN_BACKUPS, CopyOrigin, LossCause, LossReport
 from etcdpilot.model.reports.copies import DataCopy
 from etcdpilot.model.reports.survivors import has_majority, loses_least, losses
+from etcdpilot.model.state.restore_record import LogEnd
 from etcdpilot.model.units import plural
 
 if TYPE_CHECKING:
-    from etcdpilot.model.state.restore_record import LogEnd
     from etcdpilot.workflows.backup.source_choice import ChosenSource
 
 USED = "used"

@@ -1,7 +1,5 @@
 """Finds the kept copies of the cluster that a command has selected, and shows them."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 import re

@@ -1,7 +1,5 @@
 """`backup prune --kept-copies`: shows what only the copies contain, asks, and deletes."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator, Iterator, Sequence
 from contextlib import AbstractAsyncContextManager, AsyncExitStack, asynccontextmanager, suppress
 from dataclasses import dataclass

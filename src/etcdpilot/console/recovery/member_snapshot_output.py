@@ -1,13 +1,13 @@
 """Finds the members' own snapshots for the cluster that a command has selected, and shows them."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator
 from contextlib import AsyncExitStack, asynccontextmanager
 from copy import replace
 from functools import partial
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
+from etcdpilot.backups.plain_snapshot import BackupInput
+from etcdpilot.backups.stream.chains import Chains
 from etcdpilot.console.advice import say
 from etcdpilot.console.documents import fields_of
 from etcdpilot.console.recovery.kept_copy_output import answered_ids
@@ -23,10 +23,6 @@ from etcdpilot.workflows.context.member_snapshots import (
     SnapshotPlaces,
     installed_places,
 )
-
-if TYPE_CHECKING:
-    from etcdpilot.backups.plain_snapshot import BackupInput
-    from etcdpilot.backups.stream.chains import Chains
 
 tell = partial(say, err=True)
 

@@ -22,13 +22,12 @@ from etcdpilot.console.recovery.restore_dialog import (
     print_ending,
 )
 from etcdpilot.console.recovery.store_selection import Finder, with_keys
-from etcdpilot.console.selecting.invocation import together
+from etcdpilot.console.selecting.invocation import Invocation, together
 from etcdpilot.console.selecting.shared_options import MEANT
 from etcdpilot.console.text import clean, columns
 from etcdpilot.model.reports.copies import DataCopy
 
 if TYPE_CHECKING:
-    from etcdpilot.console.selecting.invocation import Invocation
     from etcdpilot.workflows.backup.restore_plans import RestoreOptions
     from etcdpilot.workflows.backup.source_choice import ChosenSource
 

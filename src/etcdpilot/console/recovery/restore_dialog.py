@@ -2,8 +2,10 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterator, Sequence
 from copy import replace
 from dataclasses import dataclass
+from datetime import datetime
 from typing import TYPE_CHECKING
 
 import click
@@ -19,23 +21,20 @@ from etcdpilot.console.changing.dialog import (
 )
 from etcdpilot.console.groups import flag
 from etcdpilot.console.text import clean, wrapped
+from etcdpilot.libs.snapshot.values import Manifest
 from etcdpilot.model.advice import Advice, Command, Remedy
+from etcdpilot.model.plans.plans import Plan
 from etcdpilot.model.reports.kept_copies import label_of
 from etcdpilot.model.reports.survivors import RECOVERIES
 from etcdpilot.model.sentences import listed
+from etcdpilot.model.spec.cluster import ClusterSpec
 from etcdpilot.model.spec.users import Login
+from etcdpilot.model.state.restore_record import Restore
 from etcdpilot.model.steps.restore_steps import RESCUED, PrepareData
 from etcdpilot.model.units import briefly, plural
+from etcdpilot.workflows.context.cluster import Cluster
 
 if TYPE_CHECKING:
-    from collections.abc import Iterator, Sequence
-    from datetime import datetime
-
-    from etcdpilot.libs.snapshot.values import Manifest
-    from etcdpilot.model.plans.plans import Plan
-    from etcdpilot.model.spec.cluster import ClusterSpec
-    from etcdpilot.model.state.restore_record import Restore
-    from etcdpilot.workflows.context.cluster import Cluster
     from etcdpilot.workflows.context.cluster_context import ClusterContext
 
 RESCUE_GAP = (

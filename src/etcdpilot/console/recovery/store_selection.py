@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 from collections.abc import AsyncIterator, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import (
@@ -26,8 +27,10 @@ from etcdpilot.console.selecting.endpoints import ClusterOptions
 from etcdpilot.console.selecting.invocation import Callback, Invocation
 from etcdpilot.console.text import clean
 from etcdpilot.files.atomic_writes import NO_ROOM
+from etcdpilot.libs.snapshot.values import Manifest
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import EtcdpilotError, Refused, SpecError
+from etcdpilot.model.reports.kept_copies import split_name
 from etcdpilot.model.spec.cluster import ClientAccess
 from etcdpilot.workflows.context.backup_stores import LOCAL_STORE, keyring_of, store_of
 from etcdpilot.workflows.context.cluster import Cluster
@@ -37,7 +40,6 @@ if TYPE_CHECKING:
     from etcdpilot.backups.keyring import Keyring
     from etcdpilot.backups.plain_snapshot import BackupInput
     from etcdpilot.libs.snapshot.bbolt import BoltFile
-    from etcdpilot.libs.snapshot.values import Manifest
     from etcdpilot.model.reports.member_snapshots import MemberSnapshot
 
 
@@ -156,8 +158,6 @@ def empty_state(notice: str) -> Path:
 
 def names_in(store: SnapshotStore) -> list[str]:
     """List the clusters that have backups there. The caller may be in an event loop."""
-    import asyncio
-
     from etcdpilot.backups.interface import NAME, NotThere
 
     files: tuple[StoredFile, ...] = ()
@@ -192,8 +192,6 @@ def other_folder(where: BackupLocation) -> Path | None:
 
 def is_on_member(word: str) -> bool:
     """Tell whether this is the name of a kept copy on a host or a volume."""
-    from etcdpilot.model.reports.kept_copies import split_name
-
     return split_name(word) is not None and not Path(word).exists()
 
 

@@ -1,7 +1,5 @@
 """Chooses the event and the kept copy that an undo goes back to, on a terminal or on a page."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable, Sequence
 from contextlib import suppress

@@ -1,7 +1,5 @@
 """Finds the events of the selected cluster that `undo` can go back behind, and shows them."""
 
-from __future__ import annotations
-
 import asyncio
 import posixpath
 from collections.abc import Iterator, Sequence

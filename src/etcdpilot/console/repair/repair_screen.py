@@ -5,30 +5,25 @@ and the copies. So the screen remembers what it has printed. It forgets the fact
 after each change: the next question must show its own.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from copy import replace
 from dataclasses import dataclass, field
-from typing import TYPE_CHECKING, ClassVar
+from typing import ClassVar
 
 from etcdpilot.console.advice import say
 from etcdpilot.console.changing import plan_output
 from etcdpilot.console.changing.dialog import Terminal, ignoring_closed_output
 from etcdpilot.console.loss_output import cause_lines, consequence_texts, copies_text
-from etcdpilot.console.recovery.copy_table import USED
+from etcdpilot.console.recovery.copy_table import USED, CopyTable
 from etcdpilot.console.recovery.recoveries import comparison_text, decisive_rows, is_unremarkable
 from etcdpilot.console.repair.activity_line import CHECKING, Heartbeat
 from etcdpilot.console.text import clean, marked, wrapped
+from etcdpilot.model.errors import ClusterFailed
 from etcdpilot.model.losses import DataTrouble, LossReport
 from etcdpilot.model.plans.events import Done, Event, Started, Waiting
+from etcdpilot.model.plans.plans import Plan
 from etcdpilot.model.steps.steps import Step, WriteFiles
 from etcdpilot.model.units import plural
-
-if TYPE_CHECKING:
-    from etcdpilot.console.recovery.copy_table import CopyTable
-    from etcdpilot.model.errors import ClusterFailed
-    from etcdpilot.model.plans.plans import Plan
 
 CopyKey = tuple[str, int | None, bool]  # its name, its revision, and whether it is to be used
 

@@ -37,10 +37,10 @@ from etcdpilot.model.reports.copies import DataCopy
 from etcdpilot.model.selection import Selection
 from etcdpilot.workflows.change.interface import Dialog
 from etcdpilot.workflows.context.cluster import Cluster
+from etcdpilot.workflows.repair.report import RepairReport
 
 if TYPE_CHECKING:
     from etcdpilot.workflows.backup.source_choice import ChosenSource
-    from etcdpilot.workflows.repair.report import RepairReport
 
 AT_WORK = "… "  # the mark of a message that only says what is under way
 

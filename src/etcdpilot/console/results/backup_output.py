@@ -7,6 +7,7 @@ import json
 from collections.abc import AsyncIterator, Iterator, Sequence
 from copy import replace
 from itertools import groupby, islice
+from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
 from msgspec import Struct
@@ -16,6 +17,8 @@ from etcdpilot.console.advice import shown
 from etcdpilot.console.documents import fields_of, line, plain
 from etcdpilot.console.text import clean, columns, mark, printable
 from etcdpilot.libs.key_value import KeyValue
+from etcdpilot.libs.prefixes import PrefixSize
+from etcdpilot.libs.snapshot.bbolt import BoltFile
 from etcdpilot.libs.snapshot.mvcc import OutOfRange, live_count, live_keys, read_revisions
 from etcdpilot.libs.snapshot.sizes import sizes_by_prefix
 from etcdpilot.libs.snapshot.snapshot_diff import (
@@ -32,13 +35,9 @@ from etcdpilot.model.sentences import text_or_none
 from etcdpilot.model.units import plural, size, time_text
 
 if TYPE_CHECKING:
-    from pathlib import Path
-
     from etcdpilot.backups.catalogue import StoredBackups
     from etcdpilot.backups.saving import Saved
     from etcdpilot.backups.store_check import CheckedCopy
-    from etcdpilot.libs.prefixes import PrefixSize
-    from etcdpilot.libs.snapshot.bbolt import BoltFile
     from etcdpilot.workflows.backup.prune import Pruned
 
 SIGNS = {

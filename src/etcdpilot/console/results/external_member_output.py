@@ -1,10 +1,8 @@
 """What the user has to do on the hosts after the member list of an external cluster has changed."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping
 from copy import replace
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from msgspec import Struct
 
@@ -14,11 +12,9 @@ from etcdpilot.diagnosing.wording.option_edits import change_options
 from etcdpilot.libs.identifiers import plain_hex
 from etcdpilot.model.addresses import MemberUrl, is_address
 from etcdpilot.model.advice import Act, Remedy, instruct
+from etcdpilot.model.reports.status import MemberRow, Status
 from etcdpilot.model.spec.managers import PLAIN, Manager
 from etcdpilot.model.state.installed import InstalledMember
-
-if TYPE_CHECKING:
-    from etcdpilot.model.reports.status import MemberRow, Status
 
 
 def added_text(name: str, status: Status, steps: int) -> str:

@@ -1,7 +1,5 @@
 """Selects the cluster of a command: -f, $ETCDPILOT_FILE, ./cluster.yaml or .etcdpilot/*."""
 
-from __future__ import annotations
-
 import os
 from copy import replace
 from functools import partial

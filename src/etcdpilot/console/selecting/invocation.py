@@ -1,7 +1,5 @@
 """The options that many commands share. A command gets their values as one `Invocation`."""
 
-from __future__ import annotations
-
 import functools
 import re
 from collections.abc import Callable

@@ -15,12 +15,11 @@ from etcdpilot.model.etcd.space import is_nearly_full
 from etcdpilot.model.findings import Finding, Severity
 from etcdpilot.model.knowledge import Known
 from etcdpilot.model.reports.database_room import room_remedy, usage_text
-from etcdpilot.model.reports.evidence import active_alarms
+from etcdpilot.model.reports.evidence import ClusterEvidence, active_alarms
 from etcdpilot.model.sentences import printable
 from etcdpilot.model.units import plural
 
 if TYPE_CHECKING:
-    from etcdpilot.model.reports.evidence import ClusterEvidence
     from etcdpilot.model.reports.scanned_keys import Undecodable
 
 WITH_COMMANDS = 10  # damaged keys; the others are only listed

@@ -24,17 +24,16 @@ from etcdpilot.model.code_names import (
 )
 from etcdpilot.model.facts import FindingFacts
 from etcdpilot.model.findings import Finding, HealthQuestion, Severity
+from etcdpilot.model.reports.copies import DataCopy
+from etcdpilot.model.reports.evidence import ClusterEvidence
 from etcdpilot.model.reports.health_answers import HealthAnswer, against
-from etcdpilot.model.reports.past_data_signs import Descent
+from etcdpilot.model.reports.past_data_signs import DataStart, Descent, PastData
 from etcdpilot.model.sentences import listed
 from etcdpilot.model.state.installed import InstalledMember
 from etcdpilot.model.state.member_state import majority
 from etcdpilot.model.units import time_text
 
 if TYPE_CHECKING:
-    from etcdpilot.model.reports.copies import DataCopy
-    from etcdpilot.model.reports.evidence import ClusterEvidence
-    from etcdpilot.model.reports.past_data_signs import DataStart, PastData
     from etcdpilot.model.spec.backups import BackupMark
 
 

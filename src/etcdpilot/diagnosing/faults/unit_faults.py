@@ -1,7 +1,5 @@
 """Judges what systemd and the files around a member say about its last start."""
 
-from __future__ import annotations
-
 import re
 import stat
 from collections.abc import Collection

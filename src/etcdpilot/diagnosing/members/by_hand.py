@@ -4,8 +4,6 @@ Both start etcd once beside its service, with the data of a member. That works h
 gets its options, and leaves nothing to undo in its files.
 """
 
-from __future__ import annotations
-
 import posixpath
 from collections.abc import Mapping
 

@@ -1,7 +1,5 @@
 """Why the pod of a member does not run, from its status, its events and etcd's last words."""
 
-from __future__ import annotations
-
 import math
 import re
 from collections.abc import Iterator

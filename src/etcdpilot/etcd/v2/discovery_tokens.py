@@ -3,8 +3,6 @@
 Also registers members with the v3 protocol, for releases before 3.6, which do not support it.
 """
 
-from __future__ import annotations
-
 import asyncio
 import json
 import secrets

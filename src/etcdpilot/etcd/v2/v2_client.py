@@ -1,8 +1,6 @@
 """etcd's v2 API over HTTP, from which old programs read keys. etcd serves it by default up to 3.3,
 and with `--enable-v2` in 3.4 and 3.5."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 from collections.abc import Callable

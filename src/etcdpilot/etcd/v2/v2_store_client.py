@@ -3,8 +3,6 @@
 Keys are never read with `quorum=true`: that writes a log entry, which etcd 3.6 cannot apply.
 """
 
-from __future__ import annotations
-
 import asyncio
 import base64
 import json

@@ -1,8 +1,6 @@
 """JSON as Go reads it into a struct: names in any case, unknown ones passed over, a wrong type an
 error."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Mapping
 from datetime import timedelta

@@ -1,7 +1,5 @@
 """The three ways to run: once, at intervals, and at every change."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncGenerator, Mapping, Sequence
 from contextlib import aclosing

@@ -4,8 +4,6 @@ confd reads a mode of "644" as a decimal number and makes a file of 0204; here s
 unless `compat` asks for confd's way. Unknown keys are ignored, as in confd.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Mapping
 from dataclasses import dataclass, field

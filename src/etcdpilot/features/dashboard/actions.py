@@ -14,18 +14,17 @@ from msgspec.structs import asdict, fields
 from etcdpilot.features.dashboard.ways_back import undoing
 from etcdpilot.model.advice import Advice, Command, Remedy, is_option
 from etcdpilot.model.errors import Refused, SpecError
+from etcdpilot.model.plans.runs import RecordedRun
 from etcdpilot.model.reports.way_back import can_be_cancelled
+from etcdpilot.model.state.restore_record import Restore
 from etcdpilot.model.state.rotation import RotationPhase
 from etcdpilot.model.steps.space_steps import DefragmentMember
 from etcdpilot.model.steps.steps import RestartMember
-from etcdpilot.workflows.change.interface import Goal
+from etcdpilot.workflows.change.interface import Change, Goal
 from etcdpilot.workflows.commands.command_table import open_change
 
 if TYPE_CHECKING:
     from etcdpilot.features.dashboard.clusters import WatchedCluster
-    from etcdpilot.model.plans.runs import RecordedRun
-    from etcdpilot.model.state.restore_record import Restore
-    from etcdpilot.workflows.change.interface import Change
     from etcdpilot.workflows.context.cluster import Cluster
 
 WITHOUT_HOSTS = ("move-leader", "defrag")  # what can be done through etcd alone

@@ -1,7 +1,5 @@
 """Polls a cluster, so that pages can show what is known without asking it."""
 
-from __future__ import annotations
-
 import asyncio
 import time
 from collections.abc import Awaitable, Callable
@@ -9,8 +7,10 @@ from contextlib import suppress
 from dataclasses import dataclass, field
 from datetime import UTC, datetime
 from pathlib import Path
-from typing import TYPE_CHECKING, Protocol
+from typing import Protocol
 
+from etcdpilot.backups.catalogue import StoredBackups
+from etcdpilot.backups.interface import SnapshotStore
 from etcdpilot.backups.store_urls import open_store
 from etcdpilot.backups.verification import backups
 from etcdpilot.console.error_output import unforeseen
@@ -25,9 +25,13 @@ from etcdpilot.features.dashboard.noticed_changes import of_backup, of_certifica
 from etcdpilot.features.dashboard.page_queries import Questions
 from etcdpilot.hosts.concurrency import cancel_all
 from etcdpilot.model.errors import EtcdpilotError, HostFailed, SpecError
+from etcdpilot.model.plans.runs import RecordedRun
+from etcdpilot.model.reports.certificate_rows import CertificateReport
 from etcdpilot.model.reports.depth import Depth
+from etcdpilot.model.reports.diagnosis import Diagnosis
 from etcdpilot.model.reports.health_answers import Overall
 from etcdpilot.model.reports.maintenance import ProblemList
+from etcdpilot.model.reports.status import Status
 from etcdpilot.model.selection import Selection
 from etcdpilot.state.directory import StateFolder
 from etcdpilot.state.records import CLIENT_CA, OPERATOR_CERTIFICATE
@@ -37,19 +41,11 @@ from etcdpilot.state.store_patience import store_deadline
 from etcdpilot.workflows.change.answers import status_of_cluster
 from etcdpilot.workflows.context.backup_stores import LOCAL_STORE, store_of
 from etcdpilot.workflows.context.cluster import Cluster
+from etcdpilot.workflows.context.cluster_context import ClusterContext
 from etcdpilot.workflows.doctor.running_change_probe import running_change
 from etcdpilot.workflows.pki import certificate_commands
 from etcdpilot.workflows.repair.advice import with_next_step
 from etcdpilot.workflows.upkeep.current_problems import current_problems
-
-if TYPE_CHECKING:
-    from etcdpilot.backups.catalogue import StoredBackups
-    from etcdpilot.backups.interface import SnapshotStore
-    from etcdpilot.model.plans.runs import RecordedRun
-    from etcdpilot.model.reports.certificate_rows import CertificateReport
-    from etcdpilot.model.reports.diagnosis import Diagnosis
-    from etcdpilot.model.reports.status import Status
-    from etcdpilot.workflows.context.cluster_context import ClusterContext
 
 LOOK_SECONDS, IDLE_SECONDS = 0.5, 5.0  # between two looks, with and without an open page
 LONGEST_LOOK = 10.0

@@ -14,6 +14,8 @@ from typing import TYPE_CHECKING
 
 from msgspec import Struct, field
 
+from etcdpilot.backups.keyring import Keyring
+from etcdpilot.backups.plain_snapshot import BackupInput
 from etcdpilot.backups.replaced_keys import (
     FOLDER,
     collecting_replaced,
@@ -22,6 +24,7 @@ from etcdpilot.backups.replaced_keys import (
 )
 from etcdpilot.backups.verification import snapshot_named
 from etcdpilot.console.recovery.store_selection import opened_snapshot
+from etcdpilot.etcd.client import CoreClient
 from etcdpilot.etcd.errors import Compacted
 from etcdpilot.features.dashboard.charts import time_of
 from etcdpilot.features.dashboard.pieces import local, some_keys
@@ -33,14 +36,10 @@ from etcdpilot.model.units import time_text
 from etcdpilot.observing.probes.served_records import RecordPages, as_records, served_records
 from etcdpilot.workflows.context.backup_stores import keyring_of
 from etcdpilot.workflows.keys.backup_keys import sorted_keys
-from etcdpilot.workflows.keys.undo_writes import Reversal, header_for, plan_undo
+from etcdpilot.workflows.keys.undo_writes import Reversal, UndoPlan, header_for, plan_undo
 
 if TYPE_CHECKING:
-    from etcdpilot.backups.keyring import Keyring
-    from etcdpilot.backups.plain_snapshot import BackupInput
-    from etcdpilot.etcd.client import CoreClient
     from etcdpilot.features.dashboard.clusters import WatchedCluster
-    from etcdpilot.workflows.keys.undo_writes import UndoPlan
 
 
 class KeyScope(Enum):

@@ -1,9 +1,6 @@
 """Names the cause of a fault, for a reader who has just been told its symptom."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
-from typing import TYPE_CHECKING
 
 from etcdpilot.diagnosing.cluster_state import CLUSTER
 from etcdpilot.diagnosing.faults.lost_data import data_faults
@@ -16,12 +13,10 @@ from etcdpilot.model.code_names import (
     NO_MEMBER_ANSWERS,
     NO_QUORUM,
 )
+from etcdpilot.model.findings import Finding
+from etcdpilot.model.losses import LossCause
+from etcdpilot.model.reports.diagnosis import Diagnosis
 from etcdpilot.model.sentences import listed
-
-if TYPE_CHECKING:
-    from etcdpilot.model.findings import Finding
-    from etcdpilot.model.losses import LossCause
-    from etcdpilot.model.reports.diagnosis import Diagnosis
 
 # If the next step is about one of these, the faults of all members are the cause.
 OUTAGES = (NO_QUORUM, NO_MEMBER_ANSWERS, MEMBER_DOWN, MEMBER_LOST_DATA)

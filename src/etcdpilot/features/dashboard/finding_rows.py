@@ -12,20 +12,18 @@ from etcdpilot.features.dashboard.html import Content, Html, joined, tag
 from etcdpilot.features.dashboard.layout import hash_of, member_address, plan_address
 from etcdpilot.features.dashboard.pieces import button, paragraphs, sign, with_code
 from etcdpilot.features.dashboard.verdict_wording import title_of
-from etcdpilot.model.advice import Command, Remedy
+from etcdpilot.model.advice import Advice, Command, Remedy
 from etcdpilot.model.codes.codes import EXPLANATIONS
+from etcdpilot.model.findings import Finding
 from etcdpilot.model.next_step import is_repairable
 from etcdpilot.model.reports.finding_groups import FindingGroup, folded
-from etcdpilot.model.reports.maintenance import Trouble
+from etcdpilot.model.reports.maintenance import OpenProblem, Trouble
 from etcdpilot.model.reports.member_blocks import alike_blocks, block_lines
 from etcdpilot.model.reports.member_blocks import title_of as title_of_blocks
 from etcdpilot.model.units import time_text
 
 if TYPE_CHECKING:
     from etcdpilot.features.dashboard.clusters import WatchedCluster
-    from etcdpilot.model.advice import Advice
-    from etcdpilot.model.findings import Finding
-    from etcdpilot.model.reports.maintenance import OpenProblem
 
 KINDS = {"critical": "bad", "error": "bad", "warning": "warn", "info": "note"}
 

@@ -6,8 +6,6 @@ is the difference to the last status in the file, so whoever sees a change secon
 the file cannot be written, a database in memory takes its place.
 """
 
-from __future__ import annotations
-
 import hashlib
 import json
 import os

@@ -1,15 +1,13 @@
 """Measures the members of one cluster every few seconds, and writes the history."""
 
-from __future__ import annotations
-
 import asyncio
 import time
 from collections import deque
 from collections.abc import Callable, Iterable, Sequence
 from copy import replace
 from dataclasses import dataclass, field
-from typing import TYPE_CHECKING
 
+from etcdpilot.etcd.cluster_connection import ClusterConnection
 from etcdpilot.features.dashboard.history import (
     DAY,
     KEPT_SECONDS,
@@ -20,11 +18,8 @@ from etcdpilot.features.dashboard.history import (
 )
 from etcdpilot.features.dashboard.noticed_changes import Happening, RecordedStatus, status_to_record
 from etcdpilot.model.knowledge import Known
+from etcdpilot.model.reports.status import Status
 from etcdpilot.workflows.live.sampler import MemberSample, TopSample, take_sample, timed_read
-
-if TYPE_CHECKING:
-    from etcdpilot.etcd.cluster_connection import ClusterConnection
-    from etcdpilot.model.reports.status import Status
 
 RECENT = 60 // STEP + 1  # samples of the last minute
 GROWTH_SECONDS = DAY  # of sizes for the forecast

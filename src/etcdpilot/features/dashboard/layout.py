@@ -25,13 +25,13 @@ from etcdpilot.features.dashboard.pieces import (
     when,
 )
 from etcdpilot.features.dashboard.verdict_wording import verdict
+from etcdpilot.model.advice import Command
 from etcdpilot.model.errors import EtcdpilotError, SpecError
 
 if TYPE_CHECKING:
     from etcdpilot.etcd.client import CoreClient
     from etcdpilot.features.dashboard.actions import DashboardAction
     from etcdpilot.features.dashboard.clusters import WatchedCluster
-    from etcdpilot.model.advice import Command
 
 
 FRESH_SECONDS = 10.0  # for which an answer is not called out of date

@@ -19,16 +19,16 @@ from etcdpilot.features.dashboard.charts import (
     event_marks,
 )
 from etcdpilot.features.dashboard.happenings import happenings
+from etcdpilot.features.dashboard.history import MeasuredValues
 from etcdpilot.features.dashboard.html import Html, joined, tag
 from etcdpilot.features.dashboard.layout import Visit, link_to
+from etcdpilot.features.dashboard.noticed_changes import Happening
 from etcdpilot.features.dashboard.pieces import local, menu_link, notice, zone
 from etcdpilot.features.dashboard.verdict_wording import quota_of
 from etcdpilot.model.units import time_text
 
 if TYPE_CHECKING:
     from etcdpilot.features.dashboard.clusters import WatchedCluster
-    from etcdpilot.features.dashboard.history import MeasuredValues
-    from etcdpilot.features.dashboard.noticed_changes import Happening
 
 COLOURS = 7  # of members, in style.css; the next one is that of IN_USE
 IN_USE = "database in use"

@@ -25,11 +25,11 @@ from etcdpilot.features.dashboard.pieces import (
     whole,
 )
 from etcdpilot.features.dashboard.verdict_wording import fullness, quota_of
+from etcdpilot.model.reports.status import MemberRow
 from etcdpilot.model.units import size, time_text
 
 if TYPE_CHECKING:
     from etcdpilot.features.dashboard.clusters import WatchedCluster
-    from etcdpilot.model.reports.status import MemberRow
 
 HEAD = ("Member", "Role", "Lag", "Fsync p99", "Read", "Requests", "Database", "Version")
 NUMBERS = ("Lag", "Fsync p99", "Read", "Requests")

@@ -24,22 +24,22 @@ from etcdpilot.features.dashboard.layout import FRESH_SECONDS, present_revision
 from etcdpilot.features.dashboard.page_queries import ReadTime
 from etcdpilot.hosts.concurrency import cancel_all
 from etcdpilot.model.errors import ClusterFailed, EtcdpilotError, StalePlanError
+from etcdpilot.model.plans.events import Event
+from etcdpilot.model.plans.plans import Plan
 from etcdpilot.model.plans.runs import PlanOutline, outline
 from etcdpilot.model.plans.saved_plans import plan_to_json, without_secrets
+from etcdpilot.model.reports.way_back import WayBack
 from etcdpilot.state.runs import runs
 from etcdpilot.workflows.backup.restore_nonce import new_nonce, reserve_nonce
 from etcdpilot.workflows.change.execute import execute, preview
 from etcdpilot.workflows.change.final_checks import require_complete
 from etcdpilot.workflows.change.interface import Goal
 from etcdpilot.workflows.change.plan_loop import require_no_refusals
+from etcdpilot.workflows.context.cluster_context import ClusterContext
 
 if TYPE_CHECKING:
     from etcdpilot.features.dashboard.clusters import WatchedCluster
     from etcdpilot.model.losses import LossReport
-    from etcdpilot.model.plans.events import Event
-    from etcdpilot.model.plans.plans import Plan
-    from etcdpilot.model.reports.way_back import WayBack
-    from etcdpilot.workflows.context.cluster_context import ClusterContext
 
 MOST = 50  # proposals that are remembered
 BEGIN_SECONDS = 120.0  # to fetch programs before the first step

@@ -27,26 +27,25 @@ from etcdpilot.console.selecting.endpoints import ClusterOptions, choose_cluster
 from etcdpilot.console.selecting.invocation import Invocation
 from etcdpilot.features.dashboard.repair_log import Entry, Message, RepairLog, Restored, StepResult
 from etcdpilot.libs.prompts import ask_in_own_thread
-from etcdpilot.model.advice import rendered
+from etcdpilot.model.advice import Advice, rendered
 from etcdpilot.model.errors import ClusterFailed, Refused
+from etcdpilot.model.findings import Finding
 from etcdpilot.model.losses import LossReport
 from etcdpilot.model.next_step import Option, Question, Repair
 from etcdpilot.model.plans.events import Done, Event, Failed, Started, Waiting
+from etcdpilot.model.plans.plans import Plan
+from etcdpilot.model.reports.copies import DataCopy
+from etcdpilot.model.reports.way_back import WayBack
 from etcdpilot.workflows.backup.restore import completed_restore
+from etcdpilot.workflows.context.cluster import Cluster
+from etcdpilot.workflows.context.cluster_context import ClusterContext
 from etcdpilot.workflows.members.adoption_options import AdoptionOptions
 from etcdpilot.workflows.repair.interface import RepairRun
 from etcdpilot.workflows.repair.loop import RepairLoop
 
 if TYPE_CHECKING:
     from etcdpilot.features.dashboard.clusters import WatchedCluster
-    from etcdpilot.model.advice import Advice
-    from etcdpilot.model.findings import Finding
-    from etcdpilot.model.plans.plans import Plan
-    from etcdpilot.model.reports.copies import DataCopy
-    from etcdpilot.model.reports.way_back import WayBack
     from etcdpilot.workflows.backup.source_choice import ChosenSource
-    from etcdpilot.workflows.context.cluster import Cluster
-    from etcdpilot.workflows.context.cluster_context import ClusterContext
 
 ANSWER_SECONDS = 180.0  # a waiting plan holds the lock, and its tab may have been closed
 LOOKING = "Checking the cluster…"

@@ -13,11 +13,11 @@ from etcdpilot.features.dashboard.html import Content, Html, joined, tag
 from etcdpilot.model.advice import Advice, Remedy, rendered, set_apart, with_conditions
 from etcdpilot.model.errors import EtcdpilotError, SpecError
 from etcdpilot.model.sentences import clean, printable
+from etcdpilot.model.state.membership import Quorum
 from etcdpilot.model.units import time_text
 
 if TYPE_CHECKING:
     from etcdpilot.features.dashboard.clusters import WatchedCluster
-    from etcdpilot.model.state.membership import Quorum
 
 SIGNS = {"good": "✓", "bad": "✕", "warn": "!", "work": "…", "note": "i"}
 NOTHING = Html("")

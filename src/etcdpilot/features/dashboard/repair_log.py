@@ -1,7 +1,5 @@
 """Keeps the facts that a repair has reported to its page, in their order."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass, field
 
 from etcdpilot.console.recovery.copy_table import CopyTable

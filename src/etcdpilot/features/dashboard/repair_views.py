@@ -29,12 +29,11 @@ from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.findings import Finding
 from etcdpilot.model.losses import ListedCopy, LossReport
 from etcdpilot.model.reports.kept_copies import short_name
-from etcdpilot.model.reports.way_back import advice_for
+from etcdpilot.model.reports.way_back import WayBack, advice_for
 from etcdpilot.model.steps.restore_steps import RESCUED
 
 if TYPE_CHECKING:
     from etcdpilot.features.dashboard.clusters import WatchedCluster
-    from etcdpilot.model.reports.way_back import WayBack
     from etcdpilot.workflows.repair.report import RepairReport
 
 CAPTION = "Copies of the data"

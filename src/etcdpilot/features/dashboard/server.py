@@ -28,6 +28,7 @@ from uvicorn.protocols.http.h11_impl import H11Protocol
 from etcdpilot.console.documents import dump
 from etcdpilot.console.error_output import unforeseen
 from etcdpilot.features.dashboard.actions import CANCEL_RESTORE, read_action
+from etcdpilot.features.dashboard.clusters import WatchedCluster
 from etcdpilot.features.dashboard.html import tag
 from etcdpilot.features.dashboard.layout import (
     TABS,
@@ -45,6 +46,7 @@ from etcdpilot.features.dashboard.layout import (
     whole_page,
 )
 from etcdpilot.features.dashboard.logins_and_sessions import SESSION_SECONDS, Logins, refusal
+from etcdpilot.features.dashboard.news import News
 from etcdpilot.features.dashboard.page_plans import PlanForAction, Planner
 from etcdpilot.features.dashboard.pages.backup_page import backup_page
 from etcdpilot.features.dashboard.pages.backups_page import backups_page, save_backup
@@ -76,8 +78,6 @@ from etcdpilot.state.runs import request_stop
 if TYPE_CHECKING:
     from starlette.types import ASGIApp, Message, Receive, Scope, Send
 
-    from etcdpilot.features.dashboard.clusters import WatchedCluster
-    from etcdpilot.features.dashboard.news import News
 
 Form = dict[str, str]
 FormHandler = Callable[[Request, Form], Awaitable[str | Page]]

@@ -15,16 +15,15 @@ from etcdpilot.features.dashboard.noticed_changes import BECOMING, UNSEEN, quoru
 from etcdpilot.model.codes.codes import EXPLANATIONS
 from etcdpilot.model.findings import Finding, Severity
 from etcdpilot.model.knowledge import Known
-from etcdpilot.model.reports.health_answers import Overall, Reply
+from etcdpilot.model.reports.certificate_rows import CertificateRow
+from etcdpilot.model.reports.health_answers import HealthAnswers, Overall, Reply
 from etcdpilot.model.sentences import listed
 from etcdpilot.model.state.restore_record import DEFAULT_QUOTA
 from etcdpilot.model.units import briefly, plural, size
 
 if TYPE_CHECKING:
     from etcdpilot.features.dashboard.clusters import WatchedCluster
-    from etcdpilot.model.reports.certificate_rows import CertificateRow
     from etcdpilot.model.reports.diagnosis import Diagnosis
-    from etcdpilot.model.reports.health_answers import HealthAnswers
     from etcdpilot.model.reports.maintenance import OpenProblem
     from etcdpilot.model.reports.status import Status
 

@@ -9,6 +9,7 @@ from datetime import UTC, datetime
 from itertools import takewhile
 from typing import TYPE_CHECKING
 
+from etcdpilot.files.scratch import scratch_folder
 from etcdpilot.model.advice import Command
 from etcdpilot.model.next_step import RESTORES
 from etcdpilot.model.reports.undo_events import ONE_CHANGE
@@ -60,7 +61,6 @@ async def undoing(name: str, cluster: Cluster) -> AsyncIterator[Change]:
         rivals_of,
     )
     from etcdpilot.console.recovery.undo_event_output import history_with_file
-    from etcdpilot.files.scratch import scratch_folder
     from etcdpilot.workflows.backup.restore import SnapshotFile, restoring, terms_for
     from etcdpilot.workflows.backup.restore_plans import RestoreOptions
 

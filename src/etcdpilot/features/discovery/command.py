@@ -1,7 +1,5 @@
 """The commands for discovery."""
 
-from __future__ import annotations
-
 import asyncio
 from pathlib import Path
 

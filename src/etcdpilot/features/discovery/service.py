@@ -1,7 +1,5 @@
 """The service over HTTP: Starlette and uvicorn, which the extra `web` brings."""
 
-from __future__ import annotations
-
 import asyncio
 import resource
 import socket

@@ -25,6 +25,7 @@ from etcdpilot.console.selecting.invocation import (
 )
 from etcdpilot.console.selecting.tab_completion import complete_backups
 from etcdpilot.console.text import printable
+from etcdpilot.etcd.cluster_connection import ClusterConnection
 from etcdpilot.etcd.errors import Denied
 from etcdpilot.etcd.transport.denials import KEY_PERMISSIONS
 from etcdpilot.model.advice import Command, Placeholder, Remedy
@@ -33,7 +34,6 @@ from etcdpilot.observing.members.member_status import reconsider_avoided
 
 if TYPE_CHECKING:
     from etcdpilot.etcd.client import CoreClient
-    from etcdpilot.etcd.cluster_connection import ClusterConnection
 
 
 SECRETS = flag("--secrets", help="Show the values of Kubernetes' Secrets too.")

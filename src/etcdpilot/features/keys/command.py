@@ -1,14 +1,12 @@
 """The commands for keys."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 import sys
 from contextlib import AbstractAsyncContextManager
 from datetime import UTC, datetime
 from pathlib import Path
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 import click
 from msgspec.structs import asdict
@@ -29,13 +27,11 @@ from etcdpilot.libs.key_value import KeyValue
 from etcdpilot.libs.spooled_list import SpooledList
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import Refused, SpecError
+from etcdpilot.model.etcd.answers import Header, WatchEvent
 from etcdpilot.model.inputs import FLANNEL_NETWORK, FLANNEL_PREFIX, KEY_VALUE
 from etcdpilot.model.moments import PastMoment
 from etcdpilot.model.units import size, time_text
 from etcdpilot.workflows.context.dry_run import end_if_dry
-
-if TYPE_CHECKING:
-    from etcdpilot.model.etcd.answers import Header
 
 
 @click.group(cls=Verbs, commands=[export, import_, diff, undo])
@@ -296,7 +292,6 @@ def watch(
 async def follow(where: KeyCluster, wanted: Any, *, previous: bool, secrets: bool) -> None:
     from etcdpilot.features.keys import views
     from etcdpilot.features.keys.queries import watch as events
-    from etcdpilot.model.etcd.answers import WatchEvent
 
     last = 0
 

@@ -1,12 +1,9 @@
 """Keys as they were: from etcd's own history, from a backup, or from the recorded changes."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager, suppress
 from copy import replace
 from itertools import pairwise
-from typing import TYPE_CHECKING
 
 import click
 from msgspec import Struct
@@ -17,6 +14,7 @@ from etcdpilot.console.recovery.moment_options import chains_of, snapshot_or_mom
 from etcdpilot.console.recovery.store_selection import opened_snapshot
 from etcdpilot.console.selecting.cluster_selection import NoClusterFile, find_file
 from etcdpilot.console.text import clean
+from etcdpilot.etcd.client import CoreClient
 from etcdpilot.etcd.errors import Compacted, Unavailable
 from etcdpilot.features.keys.arguments import KeyCluster
 from etcdpilot.features.keys.queries import (
@@ -26,7 +24,10 @@ from etcdpilot.features.keys.queries import (
     keys_in_etcd,
     one_page,
 )
+from etcdpilot.libs.key_value import KeyValue
+from etcdpilot.libs.snapshot.bbolt import BoltFile
 from etcdpilot.libs.snapshot.cluster_identity import is_of_cluster
+from etcdpilot.libs.snapshot.key_table import KeyTable
 from etcdpilot.libs.snapshot.mvcc import read_revisions
 from etcdpilot.libs.snapshot.tables import read_tables
 from etcdpilot.model.advice import Command, Remedy
@@ -38,12 +39,6 @@ from etcdpilot.observing.keys.key_history import oldest_revision
 from etcdpilot.observing.probes.served_records import RecordPages, served_records
 from etcdpilot.workflows.keys.backup_keys import decoded_pages, sorted_keys
 from etcdpilot.workflows.keys.undo_writes import header_for
-
-if TYPE_CHECKING:
-    from etcdpilot.etcd.client import CoreClient
-    from etcdpilot.libs.key_value import KeyValue
-    from etcdpilot.libs.snapshot.bbolt import BoltFile
-    from etcdpilot.libs.snapshot.key_table import KeyTable
 
 USE_REVISION = Remedy(
     "Until it is compacted, etcd itself has the history, by revision and without times. Use "

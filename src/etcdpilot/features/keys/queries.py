@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING
 
 from msgspec import Struct
 
+from etcdpilot.etcd import etcd_pb2 as pb
 from etcdpilot.etcd.api.range_pages import FIRST_PAGE, Pager
 from etcdpilot.etcd.errors import Compacted
 from etcdpilot.etcd.keys import key_range
@@ -19,7 +20,6 @@ from etcdpilot.model.reports.progress import DownloadProgress, report
 
 if TYPE_CHECKING:
     from etcdpilot.backups.export_lines import ExportPart
-    from etcdpilot.etcd import etcd_pb2 as pb
     from etcdpilot.etcd.client import CoreClient
     from etcdpilot.features.keys.arguments import KeyCluster
     from etcdpilot.features.keys.key_size_tree import Branch

@@ -1,7 +1,5 @@
 """Keeps the keys that `kv undo` and `kv import` replace, and plans the way back from that file."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from datetime import UTC, datetime
 from pathlib import Path

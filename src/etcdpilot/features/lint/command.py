@@ -1,14 +1,12 @@
 """`etcdpilot lint`: reads files, shows findings and corrections, and writes them if asked to."""
 
-from __future__ import annotations
-
 import os
 import signal
 import sys
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager, suppress
 from pathlib import Path
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 import click
 
@@ -20,18 +18,16 @@ from etcdpilot.files.atomic_writes import write_again
 from etcdpilot.files.user_files import as_text, read_bytes
 from etcdpilot.libs.saved_text import changed_lines, saved_like
 from etcdpilot.libs.systemd_files import ServiceUnit
+from etcdpilot.lint.checked_releases import EVERY_LINE, Releases
 from etcdpilot.lint.etcd_starts import read
-from etcdpilot.lint.texts import Document
+from etcdpilot.lint.texts import Document, LintFinding
 from etcdpilot.lint.unparsed_lines import Unchecked
 from etcdpilot.model.advice import UNSELECTED
 from etcdpilot.model.advice_json import remedy_fields
 from etcdpilot.model.errors import SpecError
+from etcdpilot.model.etcd.versions import Version
 from etcdpilot.model.inputs import LINTED_FILE
 from etcdpilot.model.units import plural
-
-if TYPE_CHECKING:
-    from etcdpilot.lint.checked_releases import Releases
-    from etcdpilot.lint.texts import LintFinding
 
 PATIENCE = 10.0  # seconds, and as many more for every 200,000 characters
 
@@ -135,9 +131,7 @@ def at_most(seconds: float) -> Iterator[None]:
 
 def wanted_releases(text: str | None) -> Releases:
     """The release that was named, or one of every line. `3.5` means its newest one."""
-    from etcdpilot.lint.checked_releases import EVERY_LINE
     from etcdpilot.model.etcd.releases import completed
-    from etcdpilot.model.etcd.versions import Version
 
     if text is None:
         return EVERY_LINE

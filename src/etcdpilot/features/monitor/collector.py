@@ -4,8 +4,6 @@ Members are asked each time. Hosts, certificates and the store of the backups ar
 each look at a host is a login there.
 """
 
-from __future__ import annotations
-
 import math
 import sys
 from collections.abc import Awaitable, Callable

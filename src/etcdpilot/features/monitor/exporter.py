@@ -1,7 +1,5 @@
 """Serves metrics and targets over HTTP, or writes the metrics into a file."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import time

@@ -1,7 +1,5 @@
 """Decides what the status of a resource says. No I/O."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable, Sequence
 from copy import replace

@@ -5,8 +5,6 @@ records have paths, such as the snapshot of an unfinished restore. So each round
 of its own, and Python's audit hook refuses the others.
 """
 
-from __future__ import annotations
-
 import errno
 import os
 import sys

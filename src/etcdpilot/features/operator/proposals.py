@@ -5,8 +5,6 @@ its dialog differs in the answer: it agrees if the plan has the approved digest,
 publishes the plan and declines.
 """
 
-from __future__ import annotations
-
 import secrets
 from collections.abc import Callable
 from contextlib import AsyncExitStack

@@ -1,7 +1,5 @@
 """What people can ask of the operator, and with which kubectl. A request is like its command."""
 
-from __future__ import annotations
-
 import re
 import shlex
 from contextlib import suppress

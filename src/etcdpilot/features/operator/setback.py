@@ -4,8 +4,6 @@ Another try may stop a member again, as for an option with which etcd does not s
 whole backup again. So the tries become rare, while the rounds go on with everything else.
 """
 
-from __future__ import annotations
-
 from copy import replace
 from datetime import datetime, timedelta
 

@@ -6,8 +6,6 @@ imports the modules once and then only forks. It has no threads and no connectio
 survive that.
 """
 
-from __future__ import annotations
-
 import asyncio
 import gc
 import json

@@ -1,7 +1,5 @@
 """Runs scripts on one host, over one connection with at most eight channels at a time."""
 
-from __future__ import annotations
-
 import asyncio
 import secrets
 import time

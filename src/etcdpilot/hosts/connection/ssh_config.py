@@ -4,8 +4,6 @@
 differs in many details. It is used only on a machine whose `ssh` is missing, or cannot read them.
 """
 
-from __future__ import annotations
-
 import asyncio
 import getpass
 import hashlib

@@ -3,8 +3,6 @@
 It never asks on the terminal. An encrypted key needs the agent or $ETCDPILOT_SSH_PASSPHRASE.
 """
 
-from __future__ import annotations
-
 import asyncio
 import os
 import socket

@@ -4,8 +4,6 @@ Commands select their cluster before they start an event loop, and some start se
 connections live in a thread of their own. What is read from a host stays in memory.
 """
 
-from __future__ import annotations
-
 import asyncio
 import base64
 import errno

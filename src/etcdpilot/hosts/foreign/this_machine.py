@@ -1,9 +1,11 @@
 """The files of this machine, for finding an etcd that something else has installed."""
 
+import asyncio
 import errno
 import os
 import re
 import stat
+import subprocess
 from collections.abc import Iterable, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
@@ -95,8 +97,6 @@ class LocalMachine:
 
     def ask(self, doing: str, script: str, *arguments: str) -> bytes:
         """Use a thread, as the caller may be in an event loop. No script runs below a `root`."""
-        import asyncio
-
         if self._root:
             return b""
         with ThreadPoolExecutor(1) as thread:
@@ -110,8 +110,6 @@ class LocalMachine:
         stdin: bytes | Iterable[bytes] = b"",
         seconds: float = SCRIPT_SECONDS,
     ) -> bytes:
-        import asyncio
-        import subprocess
 
         words = ("sh", "-c", portable(script), "sh", *arguments)
         failed = f"This machine failed while {doing}."

@@ -4,11 +4,11 @@ from collections.abc import Iterable
 from typing import TYPE_CHECKING
 
 from etcdpilot.hosts.scripts.write_files import MAKE_USER, REPLACED_DROP_INS
+from etcdpilot.model.spec.cluster import ClusterSpec, MemberSpec
 from etcdpilot.rendering.unit import unit
 
 if TYPE_CHECKING:
     from etcdpilot.hosts.connection.shell import Shell
-    from etcdpilot.model.spec.cluster import ClusterSpec, MemberSpec
 
 # Runs as the service. Each line of the file $1 is a kind of access and a path. It exits with 10
 # plus the number of the first line that fails, because the sandbox may let it write nowhere.

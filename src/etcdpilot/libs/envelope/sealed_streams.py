@@ -1,7 +1,5 @@
 """Seals and opens content of any size, in little memory. All of it blocks: call it in a thread."""
 
-from __future__ import annotations
-
 import io
 import re
 from collections.abc import Callable, Generator, Iterable, Iterator, Sequence

@@ -7,8 +7,6 @@
 one's own.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 
 from msgspec import Struct

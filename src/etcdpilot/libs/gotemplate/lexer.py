@@ -1,7 +1,5 @@
 """Splits a template into tokens, with the errors and positions of Go's lexer."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator
 from enum import Enum, auto

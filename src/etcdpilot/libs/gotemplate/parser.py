@@ -5,8 +5,6 @@ others and keeps its own look-ahead: the line in an error is that of the last to
 parser took.
 """
 
-from __future__ import annotations
-
 import math
 import re
 from collections.abc import Collection, Iterator

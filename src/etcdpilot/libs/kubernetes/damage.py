@@ -1,8 +1,6 @@
 """Finds the values that the API server cannot decode. One of them makes every list of its resource
 fail."""
 
-from __future__ import annotations
-
 import functools
 import re
 from collections.abc import Iterator

@@ -4,8 +4,6 @@ The audit reads the files again. It uses neither the salvage's history and gaps 
 that a mistake there cannot hide itself. It reports only what the inputs prove.
 """
 
-from __future__ import annotations
-
 import heapq
 from collections.abc import Iterator
 from contextlib import ExitStack, closing

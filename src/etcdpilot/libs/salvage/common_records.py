@@ -7,8 +7,6 @@ and by what a compaction has removed. Any other difference is damage, or a secon
 Both files are read once, side by side, with one page of each in memory.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Collection, Iterable, Iterator, Mapping
 from contextlib import ExitStack

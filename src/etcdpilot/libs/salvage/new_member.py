@@ -3,8 +3,6 @@
 k3s, k0s and many images have no etcdutl. The formats are the same from etcd 3.4 to 3.7.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from itertools import chain
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Reads the records of a damaged database, and finds the gaps between them."""
 
-from __future__ import annotations
-
 from bisect import bisect_right
 from collections.abc import Iterable, Iterator
 from dataclasses import dataclass, field

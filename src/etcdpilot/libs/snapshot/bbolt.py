@@ -10,8 +10,6 @@ Pages are read with `pread`, not through a memory map: if a mapped file shrinks,
 killed (SIGBUS, as happens to etcd's tools with a truncated file), and mapped pages count as memory
 of the process."""
 
-from __future__ import annotations
-
 import os
 import stat
 import struct

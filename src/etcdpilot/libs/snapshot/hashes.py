@@ -12,8 +12,6 @@ revision asked for (hash.go and key_index.go in server/storage/mvcc of etcd; the
 older ones delete it.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable
 from copy import copy
 from dataclasses import dataclass

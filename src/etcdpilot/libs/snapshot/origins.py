@@ -1,7 +1,5 @@
 """What a manifest says of its origin: the restores before it, and the state that belongs to it."""
 
-from __future__ import annotations
-
 import re
 from datetime import datetime, timedelta
 

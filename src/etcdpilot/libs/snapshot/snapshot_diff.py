@@ -1,8 +1,6 @@
 """Compares two snapshots: their keys, and their other tables. Values are compared, not revisions,
 so they can be from different clusters."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator
 from enum import Enum
 

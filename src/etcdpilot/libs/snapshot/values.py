@@ -4,8 +4,6 @@ long to keep them.
 A snapshot is a file as etcd streams it. A backup is a snapshot with a manifest. The manifest is
 written last, so a snapshot without one is incomplete and not a backup."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from copy import replace
 from datetime import UTC, datetime, timedelta

@@ -1,7 +1,5 @@
 """What etcd can read of a WAL file: it stops at the first damaged record."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Container, Iterable
 from dataclasses import dataclass, field

@@ -1,7 +1,5 @@
 """Whether members hold the same data, and how much a comparison may cost."""
 
-from __future__ import annotations
-
 from collections import Counter, defaultdict
 from collections.abc import Collection, Iterator, Mapping
 from datetime import datetime

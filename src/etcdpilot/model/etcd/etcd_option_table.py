@@ -10,8 +10,6 @@ Left out: `--version` and `--help` (they start nothing), and the names of `FORME
 `etcd_options.py`.
 """
 
-from __future__ import annotations
-
 from enum import Enum
 
 from msgspec import Struct

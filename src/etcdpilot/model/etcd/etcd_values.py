@@ -4,8 +4,6 @@ etcd accepts many wrong values without a warning. For example, a retention of `1
 means 3,600,000,000,000 revisions, so that nothing is ever compacted.
 """
 
-from __future__ import annotations
-
 import json
 import re
 from collections.abc import Mapping

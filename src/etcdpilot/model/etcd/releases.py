@@ -6,8 +6,6 @@ Upgrades to a bad release are refused. Releases that are newer than this table m
 `doctor` reports them as unknown.
 """
 
-from __future__ import annotations
-
 from datetime import date, timedelta
 
 from msgspec import Struct

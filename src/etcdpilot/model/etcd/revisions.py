@@ -5,8 +5,6 @@ had that revision too, the client would miss changes without an error. So the cl
 all revisions of its earlier identities, and marks those as compacted.
 """
 
-from __future__ import annotations
-
 from datetime import UTC, datetime
 
 from msgspec import Struct

@@ -1,7 +1,5 @@
 """etcd's v2 API, which has keys of its own: whether a member serves it, and what it stores."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from enum import Enum
 

@@ -5,8 +5,6 @@ So the leader must agree with each voter that stays and answers, and with at lea
 stays. Keys that could not be read are no agreement.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping
 from copy import replace
 

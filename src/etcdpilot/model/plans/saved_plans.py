@@ -4,8 +4,6 @@ They contain no secrets: keys are never part of a plan, and private files are re
 digest.
 """
 
-from __future__ import annotations
-
 import json
 import re
 from collections.abc import Mapping

@@ -17,6 +17,7 @@ from typing import TYPE_CHECKING, Any
 from msgspec import Struct, field
 
 from etcdpilot.libs.identifiers import as_hex
+from etcdpilot.libs.key_value import KeyValue
 from etcdpilot.model.advice import Command
 from etcdpilot.model.consent import Consent, ShownCopy
 from etcdpilot.model.etcd.answers import MemberEntry
@@ -26,7 +27,6 @@ from etcdpilot.model.reports.starts import DataReport, MemberLocation
 from etcdpilot.model.state.member_state import majority
 
 if TYPE_CHECKING:
-    from etcdpilot.libs.key_value import KeyValue
     from etcdpilot.libs.snapshot.table_values import StoredMember
     from etcdpilot.libs.wal.origin import LogOrigin
     from etcdpilot.libs.wal.summary import EntryMark

@@ -13,6 +13,7 @@ from etcdpilot.model.edits import FileEdit, Rejoin
 from etcdpilot.model.findings import Finding
 from etcdpilot.model.next_step import (
     ManualTask,
+    NextStep,
     Question,
     covers,
     for_people,
@@ -25,7 +26,6 @@ from etcdpilot.model.reports.evidence import ClusterEvidence
 from etcdpilot.model.state.membership import Quorum
 
 if TYPE_CHECKING:
-    from etcdpilot.model.next_step import NextStep
     from etcdpilot.model.plans.plans import PlanningInput
     from etcdpilot.model.reports.member_view import MemberView
     from etcdpilot.model.state.locks import RunningChange

@@ -7,35 +7,40 @@ from __future__ import annotations
 
 __lazy_modules__ = ["etcdpilot.model.state.adoptable", "etcdpilot.model.state.installed"]
 
+from collections.abc import Collection, Mapping
 from copy import replace
+from datetime import datetime
 from typing import TYPE_CHECKING
 
 from msgspec import Struct
 
 from etcdpilot.libs.identifiers import as_hex
 from etcdpilot.model.advice import Advice, Command
-from etcdpilot.model.etcd.answers import Alarm, AlarmType
+from etcdpilot.model.etcd.answers import Alarm, AlarmType, MemberEntry, MemberStatus
 from etcdpilot.model.etcd.space import SpaceForecast
 from etcdpilot.model.knowledge import Known, Unknown, known_values
-from etcdpilot.model.reports.client_path_results import Addresses, ClientAdmission, ClientApi
+from etcdpilot.model.reports.client_path_results import (
+    Addresses,
+    ClientAdmission,
+    ClientApi,
+    GatewayAnswer,
+    NeededTunnel,
+    Obstacle,
+)
 from etcdpilot.model.reports.copies import NO_COPIES, Copies
 from etcdpilot.model.reports.depth import Depth
 from etcdpilot.model.state.adoptable import hosts_of
 from etcdpilot.model.state.installed import InstalledMember, StartFile, manager_of
 from etcdpilot.model.state.member_state import Signs, Standing, standings
+from etcdpilot.model.unreachable import NoAnswer
 
 if TYPE_CHECKING:  # `status` imports this too, and has to be quick
-    from collections.abc import Collection, Mapping
-    from datetime import datetime
-
     from etcdpilot.model.addresses import MemberUrl
-    from etcdpilot.model.etcd.answers import MemberEntry, MemberStatus
     from etcdpilot.model.etcd.comparison import Digest
     from etcdpilot.model.etcd.v2_api import V2Store
     from etcdpilot.model.findings import Finding
     from etcdpilot.model.plans.plans import Plan
     from etcdpilot.model.reports.backups import Backups, MissingSchedule
-    from etcdpilot.model.reports.client_path_results import GatewayAnswer, NeededTunnel, Obstacle
     from etcdpilot.model.reports.disk_room import DiskFillers
     from etcdpilot.model.reports.handshakes import Handshake
     from etcdpilot.model.reports.health_answers import Proof
@@ -64,7 +69,6 @@ if TYPE_CHECKING:  # `status` imports this too, and has to be quick
     from etcdpilot.model.state.rebuild_record import RebuildRecord
     from etcdpilot.model.state.recorded_state import OpenWatches
     from etcdpilot.model.state.serials import ListFault
-    from etcdpilot.model.unreachable import NoAnswer
 
 NOT_ASKED = Unknown("it was not asked")
 BACKLOG = 100  # events or watchers; etcd buffers 128 answers for a client that does not read

@@ -1,8 +1,6 @@
 """The results of health checks, the answers to the five questions of health, and the verdict that
 follows from them."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterable
 from enum import StrEnum
 

@@ -1,8 +1,6 @@
 """Decides whether members have one history of writes. Equal IDs and a quorum do not prove that:
 etcd computes its IDs from the peer URLs and the token, and any new cluster has a quorum."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 
 from etcdpilot.model.etcd.comparison import Difference, Digest, differences

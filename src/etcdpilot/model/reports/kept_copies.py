@@ -1,7 +1,5 @@
 """Describes old data that no member uses: what we set aside, and what people renamed."""
 
-from __future__ import annotations
-
 import hashlib
 import posixpath
 import re

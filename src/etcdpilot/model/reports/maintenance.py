@@ -1,7 +1,5 @@
 """Automatic maintenance: the tasks of one run, and the problems that they leave open."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Collection, Iterable, Sequence
 from copy import replace

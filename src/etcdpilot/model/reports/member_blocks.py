@@ -4,8 +4,6 @@ It does not depend on any rule. Its texts have passed `model/redaction.py`, and 
 clock of this machine.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator, Sequence
 from datetime import datetime

@@ -4,8 +4,6 @@ Whose a snapshot is, and how new, follows from its cluster ID and its revision. 
 date decide nothing.
 """
 
-from __future__ import annotations
-
 import re
 from datetime import UTC, datetime, timedelta
 from enum import Enum

@@ -4,12 +4,14 @@ from __future__ import annotations
 
 import re
 import stat
+from collections.abc import Iterable
 from enum import Enum, auto
 from typing import TYPE_CHECKING
 
 from msgspec import Struct
 
 from etcdpilot.libs.identifiers import as_hex
+from etcdpilot.model.etcd.answers import MemberEntry
 from etcdpilot.model.knowledge import Known
 from etcdpilot.model.repair_picture import Seat
 from etcdpilot.model.reports.copies import Copies
@@ -27,10 +29,7 @@ from etcdpilot.model.state.installed import InstalledMember, LogSource
 from etcdpilot.model.state.member_state import Standing
 
 if TYPE_CHECKING:
-    from collections.abc import Iterable
-
     from etcdpilot.model.edits import EditTarget
-    from etcdpilot.model.etcd.answers import MemberEntry
 
 NOT_EXAMINED = StartEvidence(MemberLocation("", {}, "", LogSource()), NOT_ASKED, NOT_ASKED)
 OPENED = ("/db", ".snap", ".snap.db", ".wal", ".tmp")  # by etcd; people leave copies beside them

@@ -4,8 +4,6 @@ The record of this machine says which copies share a history, and which is the b
 does not know, such as those from another machine, are grouped by their times.
 """
 
-from __future__ import annotations
-
 import posixpath
 from collections.abc import Iterable, Sequence
 from copy import replace

@@ -1,7 +1,5 @@
 """Describes data that a command has replaced, and the commands that lead back to it."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Sequence
 from copy import replace
 

@@ -2,8 +2,6 @@
 (`CertificateFacts`). Keys are never part of these values.
 """
 
-from __future__ import annotations
-
 import ipaddress
 from collections.abc import Iterable
 from datetime import datetime, timedelta

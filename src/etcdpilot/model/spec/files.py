@@ -1,7 +1,5 @@
 """Files on hosts. A plan contains how to create them, but never a key."""
 
-from __future__ import annotations
-
 import hashlib
 from copy import replace
 from dataclasses import dataclass, field

@@ -1,7 +1,5 @@
 """The files of this machine that a cluster file names. Git and the backups bring none of them."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from enum import Enum
 

@@ -5,8 +5,6 @@ Rules and planners ask `MemberWays` for the steps that do what a command of etcd
 that none of them asks which manager it is.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable
 from copy import replace

@@ -1,7 +1,5 @@
 """The revocation list, which each member reads for every TLS handshake on its two ports."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 
 from msgspec import Struct

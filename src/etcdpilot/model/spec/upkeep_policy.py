@@ -1,7 +1,5 @@
 """What the automatic maintenance may change without a person, and what it has changed."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable
 from copy import replace

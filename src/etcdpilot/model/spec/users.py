@@ -1,8 +1,6 @@
 """Users and roles of etcd's access control: as the cluster file lists them under `auth`, and as the
 cluster has them."""
 
-from __future__ import annotations
-
 import hashlib
 from enum import Enum
 from urllib.parse import quote

@@ -1,8 +1,6 @@
 """What `adopt` finds on the hosts, and the exact `adopt` command for members that were found on
 this machine, or with --host."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping, Sequence
 from contextlib import suppress
 from copy import replace

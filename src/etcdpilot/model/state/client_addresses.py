@@ -3,8 +3,6 @@
 Its certificate cannot tell: one of another CA is just what the cluster refuses.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterable
 from urllib.parse import urlsplit
 

@@ -5,8 +5,6 @@ the machine that made the last change contains the newest generation of the host
 it, however that change was interrupted, and whichever hosts were down.
 """
 
-from __future__ import annotations
-
 from msgspec import Struct, field
 
 from etcdpilot.model.advice import Remedy

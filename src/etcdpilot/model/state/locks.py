@@ -1,7 +1,5 @@
 """The owner of the lock on a cluster, and what that command is doing."""
 
-from __future__ import annotations
-
 import re
 from dataclasses import dataclass, field
 from datetime import datetime

@@ -8,8 +8,6 @@ before it has started. So such a cluster is upgraded first, which needs all its 
 By hand, a lost member rejoins as a voter instead, if the others are a quorum without it.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping
 
 from msgspec import Struct, field

@@ -1,7 +1,5 @@
 """The members of a cluster, and its quorum."""
 
-from __future__ import annotations
-
 from collections.abc import Collection
 from copy import replace
 from dataclasses import dataclass, field

@@ -1,7 +1,5 @@
 """Operations that were begun and are not finished."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from enum import Enum
 

@@ -1,7 +1,5 @@
 """The settings of a cluster file by which backups are deleted, and how two versions compare."""
 
-from __future__ import annotations
-
 import re
 from copy import replace
 from datetime import timedelta

@@ -1,7 +1,5 @@
 """Steps that restore a whole cluster."""
 
-from __future__ import annotations
-
 from etcdpilot.model.sentences import listed
 from etcdpilot.model.state.membership import Membership, MemberState
 from etcdpilot.model.steps.step_facts import (

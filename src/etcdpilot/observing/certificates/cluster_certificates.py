@@ -1,8 +1,6 @@
 """Finds all certificates of a cluster: on this machine, on the hosts, and those that members
 show."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable, Iterator, Sequence
 from copy import replace

@@ -1,7 +1,5 @@
 """Checks a consumer's certificate against the members' CAs, and theirs against its CAs."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator
 from copy import replace
 

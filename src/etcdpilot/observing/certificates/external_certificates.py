@@ -1,8 +1,6 @@
 """The certificates of a cluster that somebody else runs: what its ports show, and its files on the
 machines that can be read. No member has to answer."""
 
-from __future__ import annotations
-
 import asyncio
 import re
 from collections.abc import Iterator, Mapping, Sequence

@@ -1,7 +1,5 @@
 """Collects the certificates in files of others."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from copy import replace
 

@@ -1,7 +1,5 @@
 """Reads and checks certificates that etcdpilot did not issue, before anything is planned."""
 
-from __future__ import annotations
-
 import hashlib
 import stat
 from collections.abc import Callable, Iterator

@@ -1,8 +1,6 @@
 """One look at the hosts of all members, which serves both `doctor` and the checks of
 certificates."""
 
-from __future__ import annotations
-
 import asyncio
 from contextlib import suppress
 from copy import replace

@@ -1,7 +1,5 @@
 """Reads the certificate of a node of kubeadm, with which etcdpilot connects to the members."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Iterable
 from datetime import datetime

@@ -1,8 +1,6 @@
 """Judges the certificates that the other modules have collected. Every row of a report is made
 here, without I/O."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from copy import replace
 from datetime import datetime

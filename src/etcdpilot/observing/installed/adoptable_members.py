@@ -1,8 +1,6 @@
 """Reads the etcd that something else has installed on a host, for `adopt`: from its process, or
 from its unit or manifest if it does not run. Changes nothing."""
 
-from __future__ import annotations
-
 import asyncio
 import posixpath
 from collections.abc import Mapping, Sequence

@@ -1,7 +1,5 @@
 """Reads the processes of etcd in /proc: their options, data and log, and who starts them."""
 
-from __future__ import annotations
-
 import posixpath
 import re
 from collections.abc import Iterator

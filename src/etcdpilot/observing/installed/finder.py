@@ -1,21 +1,17 @@
 """The way to find the members on a machine, and what to say if there is none."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from datetime import UTC, datetime
-from typing import TYPE_CHECKING, NamedTuple
+from typing import NamedTuple
 
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import SpecError
-from etcdpilot.model.reports.member_blocks import block_lines
+from etcdpilot.model.reports.member_blocks import MemberBlock, block_lines
 from etcdpilot.model.sentences import listed
 from etcdpilot.model.state.installed import InstalledMember, MachineAccess
 from etcdpilot.observing.installed.etcd_processes import running_etcds
 from etcdpilot.observing.installed.installations import find_etcds, is_enabled
-
-if TYPE_CHECKING:
-    from etcdpilot.model.reports.member_blocks import MemberBlock
+from etcdpilot.observing.installed.twins import replaces_unit
 
 NONE_THERE = "no etcd was found there."
 
@@ -79,7 +75,6 @@ def next_containers(machine: MachineAccess) -> tuple[InstalledMember, ...]:
 
 
 def is_in_container(unit: InstalledMember, containers: Sequence[InstalledMember]) -> bool:
-    from etcdpilot.observing.installed.twins import replaces_unit
 
     return any(replaces_unit(each, unit, is_preferred=is_enabled(each)) for each in containers)
 

@@ -26,6 +26,7 @@ from etcdpilot.model.state.installed import (
     MachineAccess,
 )
 from etcdpilot.model.state.kubeadm_node_state import CONTROL_PLANE
+from etcdpilot.model.state.observation import Process
 from etcdpilot.observing.installed.etcd_processes import has_supervisord, running_etcds
 from etcdpilot.observing.installed.kubelet_manifests import manifests_by_member
 from etcdpilot.observing.installed.machine_files import (
@@ -39,7 +40,6 @@ from etcdpilot.observing.installed.machine_files import (
 if TYPE_CHECKING:
     from etcdpilot.libs.systemd_files import ServiceUnit
     from etcdpilot.model.spec.certificates import CertificateFacts
-    from etcdpilot.model.state.observation import Process
 
 PROGRAMS = ("etcd", "k3s", "rke2", "k0s")
 EMBEDDING = (("k3s", "server"), ("rke2", "server"), ("k0s", "controller"))

@@ -1,7 +1,5 @@
 """What a manager runs, as its files say, and the member that follows from it."""
 
-from __future__ import annotations
-
 import json
 import posixpath
 import re

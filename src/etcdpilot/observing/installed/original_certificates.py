@@ -1,8 +1,6 @@
 """Reads the certificates with which a member was adopted. It uses them until etcdpilot restarts
 it, and only its own options say where they are."""
 
-from __future__ import annotations
-
 from contextlib import suppress
 from copy import replace
 

@@ -3,8 +3,6 @@
 That needs neither a cluster file nor a state.
 """
 
-from __future__ import annotations
-
 import posixpath
 from contextlib import suppress
 

@@ -1,7 +1,5 @@
 """Finds the members that root's supervisord starts, whether they run or not."""
 
-from __future__ import annotations
-
 import configparser
 import posixpath
 import re

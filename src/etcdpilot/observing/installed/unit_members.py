@@ -1,24 +1,19 @@
 """Finds the member that a systemd unit starts: directly, or through shells and scripts."""
 
-from __future__ import annotations
-
 import posixpath
 import re
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import suppress
 from copy import replace
-from typing import TYPE_CHECKING
 
 from etcdpilot.libs.systemd_files import ServiceUnit, file_variables, without_continued_comments
 from etcdpilot.model.spec.managers import Manager
 from etcdpilot.model.state.installed import FileRole, InstalledMember, LogSource, MachineAccess
+from etcdpilot.model.state.observation import Process
 from etcdpilot.observing.installed.etcd_processes import SHELL, is_etcd, is_named_after_etcd
 from etcdpilot.observing.installed.launches import UNKNOWN, Launch, launched
 from etcdpilot.observing.installed.machine_files import matching_paths, start_file, text_or_nothing
 from etcdpilot.observing.installed.wrappers import unwrap
-
-if TYPE_CHECKING:
-    from etcdpilot.model.state.observation import Process
 
 STARTS_ETCD = re.compile(r'/etcd([-.]?v?\d[^/" ]*)?(["\s]|$)')
 NAMED_AS_MEMBER = re.compile(r"etcd([-_@.]?(server|member|node)?\d*|@.+)\.service")

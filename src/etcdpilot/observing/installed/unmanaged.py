@@ -1,7 +1,5 @@
 """Describes members of which no manager's file tells: from their process, script or log."""
 
-from __future__ import annotations
-
 import posixpath
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import suppress

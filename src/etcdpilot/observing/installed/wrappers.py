@@ -3,8 +3,6 @@
 Nothing is run. The output of a command is unknown, and so is a variable that depends on a branch.
 """
 
-from __future__ import annotations
-
 import posixpath
 import re
 from collections.abc import Iterator, Sequence

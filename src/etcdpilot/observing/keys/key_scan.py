@@ -12,10 +12,12 @@ from functools import lru_cache
 from itertools import islice
 from typing import TYPE_CHECKING
 
+from etcdpilot.etcd import etcd_pb2 as pb
 from etcdpilot.etcd.api import responses
 from etcdpilot.etcd.api.range_pages import Pager
 from etcdpilot.etcd.errors import Compacted, Denied, Unsupported
 from etcdpilot.etcd.keys import END_OF_KEYS
+from etcdpilot.libs.key_value import KeyValue
 from etcdpilot.libs.kubernetes.damage import DamagedObject, DamageSearch, can_be_decoded
 from etcdpilot.libs.prefixes import PrefixTree
 from etcdpilot.model.errors import ClusterFailed
@@ -25,9 +27,7 @@ from etcdpilot.observing.keys.key_history import oldest_revision
 from etcdpilot.observing.members.member_status import cause_of
 
 if TYPE_CHECKING:
-    from etcdpilot.etcd import etcd_pb2 as pb
     from etcdpilot.etcd.client import CoreClient
-    from etcdpilot.libs.key_value import KeyValue
 
 SECONDS = 30.0  # for one request
 AT_ONCE = 32

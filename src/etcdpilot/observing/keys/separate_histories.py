@@ -1,7 +1,5 @@
 """Looks for writes of each member in the members that have a quorum."""
 
-from __future__ import annotations
-
 import asyncio
 from bisect import insort
 from collections.abc import Mapping, Sequence

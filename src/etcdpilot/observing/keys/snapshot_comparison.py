@@ -4,8 +4,6 @@ Revisions of keys, their versions and leases are compared too: a restore keeps t
 bumps the revision of the store.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator, Callable, Iterator, Mapping
 from math import inf

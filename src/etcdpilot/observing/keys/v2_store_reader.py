@@ -14,6 +14,7 @@ from contextlib import asynccontextmanager, suppress
 from functools import partial
 from typing import TYPE_CHECKING
 
+from etcdpilot.etcd.cluster_connection import ClusterConnection
 from etcdpilot.etcd.errors import Denied
 from etcdpilot.etcd.v2 import v2_client as v2_api
 from etcdpilot.etcd.v2.v2_store_client import V2Client
@@ -25,7 +26,6 @@ from etcdpilot.observing.members.member_status import read_a_key
 from etcdpilot.observing.probes.same_subject import MemberSession
 
 if TYPE_CHECKING:
-    from etcdpilot.etcd.cluster_connection import ClusterConnection
     from etcdpilot.hosts.cluster_hosts import ClusterHosts
     from etcdpilot.model.spec.cluster import ClusterSpec
 

@@ -1,7 +1,5 @@
 """Asks the members once, which takes about a second even if some are down."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Iterable
 from copy import replace

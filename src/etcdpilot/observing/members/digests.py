@@ -18,6 +18,7 @@ from array import array
 from collections.abc import Iterable, Mapping, Sequence
 from contextlib import suppress
 from functools import partial
+from pathlib import Path
 from typing import TYPE_CHECKING
 from zlib import crc32
 
@@ -54,8 +55,6 @@ from etcdpilot.observing.members.member_status import cause_of, read_a_key
 from etcdpilot.observing.probes.served_records import records_in
 
 if TYPE_CHECKING:
-    from pathlib import Path
-
     from etcdpilot.etcd import etcd_pb2 as pb
     from etcdpilot.etcd.client import CoreClient
 

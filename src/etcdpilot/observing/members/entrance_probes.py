@@ -32,7 +32,7 @@ if TYPE_CHECKING:
     from etcdpilot.model.etcd.answers import MemberEntry
     from etcdpilot.model.reports.evidence import MemberMetrics
 
-    Entries = Known[tuple[MemberEntry, ...]] | Unknown
+type Entries = Known[tuple[MemberEntry, ...]] | Unknown
 
 # A balancer that takes members in turn shows all in one round. One that draws them at random
 # misses a given member in one of 40 looks, and the others are then connected to that one.

@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 from typing import TYPE_CHECKING
 
+from etcdpilot.etcd.cluster_connection import ClusterConnection
 from etcdpilot.etcd.errors import Denied, Rejected, Unsupported
 from etcdpilot.model.errors import ClusterFailed
 from etcdpilot.model.etcd.answers import Permission
@@ -26,7 +27,6 @@ from etcdpilot.state.user_passwords import NO_PASSWORD, digest_of, usable_passwo
 
 if TYPE_CHECKING:
     from etcdpilot.etcd.api.auth import Auth
-    from etcdpilot.etcd.cluster_connection import ClusterConnection
 
 
 async def look_at_users(

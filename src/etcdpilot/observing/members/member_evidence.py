@@ -3,8 +3,6 @@
 Those run beside the common ones, so that a member that hangs is not waited for twice.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Sequence
 from copy import replace

@@ -1,7 +1,5 @@
 """Reads what members serve as HTTP pages, which needs neither a login nor a quorum."""
 
-from __future__ import annotations
-
 import asyncio
 import ssl
 import time

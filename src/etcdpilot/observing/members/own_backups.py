@@ -8,9 +8,11 @@ compaction.
 from __future__ import annotations
 
 import asyncio
+from collections.abc import Sequence
 from copy import replace
 from typing import TYPE_CHECKING, NamedTuple
 
+from etcdpilot.etcd.cluster_connection import ClusterConnection
 from etcdpilot.etcd.errors import Compacted, Denied
 from etcdpilot.etcd.transport.probe_deadlines import scaled
 from etcdpilot.libs.identifiers import as_hex
@@ -19,10 +21,7 @@ from etcdpilot.model.spec.backups import BackupComparison, BackupMark, LastWrite
 from etcdpilot.observing.members.member_status import read_a_key
 
 if TYPE_CHECKING:
-    from collections.abc import Sequence
-
     from etcdpilot.etcd.client import CoreClient
-    from etcdpilot.etcd.cluster_connection import ClusterConnection
 
 ANSWER_SECONDS = 2.0
 

@@ -1,33 +1,27 @@
 """Probes further for `doctor`, if the members' client URLs do not explain everything."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from contextlib import contextmanager, suppress
 from contextvars import ContextVar
 from copy import replace
-from typing import TYPE_CHECKING
 
 from etcdpilot.etcd.cluster_connection import ClusterConnection
 from etcdpilot.etcd.endpoints import Endpoint
 from etcdpilot.etcd.transport.dialer import DETOURS, MUTE, is_opaque
 from etcdpilot.libs.identifiers import as_hex
 from etcdpilot.model.errors import ClusterFailed, SpecError
+from etcdpilot.model.etcd.answers import MemberEntry
 from etcdpilot.model.knowledge import Known, Unknown
 from etcdpilot.model.reports.evidence import MemberEvidence, MemberMetrics
+from etcdpilot.model.spec.cluster import Roster
+from etcdpilot.model.state.indirect_endpoints import Entrance, Sighting
 from etcdpilot.model.state.member_state import Port, Signs
 from etcdpilot.model.unreachable import NoAnswer
-from etcdpilot.observing.members.entrance_probes import metrics_behind, recognise
+from etcdpilot.observing.members.entrance_probes import Entries, metrics_behind, recognise
 from etcdpilot.observing.members.member_status import ANSWER_SECONDS, read_a_key, time_to_answer
 from etcdpilot.observing.members.signs import with_sighting
 from etcdpilot.observing.probes.http_pages import metrics_at
-
-if TYPE_CHECKING:
-    from etcdpilot.model.etcd.answers import MemberEntry
-    from etcdpilot.model.spec.cluster import Roster
-    from etcdpilot.model.state.indirect_endpoints import Entrance, Sighting
-    from etcdpilot.observing.members.entrance_probes import Entries
 
 NOT_ONE_BY_ONE = Unknown("the members cannot be reached one by one from here")
 

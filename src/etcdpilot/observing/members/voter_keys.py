@@ -1,26 +1,20 @@
 """Asks who the voters are, and gets a digest of all keys of each."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Mapping
 from copy import replace
-from typing import TYPE_CHECKING
+from pathlib import Path
 
 from msgspec import Struct
 
+from etcdpilot.etcd.cluster_connection import ClusterConnection
 from etcdpilot.model.errors import ClusterFailed
 from etcdpilot.model.etcd.answers import AlarmType
 from etcdpilot.model.etcd.comparison import ALONE, Digests, Effort, outliers_in
 from etcdpilot.model.knowledge import Unknown
 from etcdpilot.model.plans.agreement import SILENT, Voters
+from etcdpilot.model.spec.cluster import Roster
 from etcdpilot.observing.members.digests import AnsweringMember, digests_of
 from etcdpilot.observing.members.member_status import DECIDING_SECONDS, ask
-
-if TYPE_CHECKING:
-    from pathlib import Path
-
-    from etcdpilot.etcd.cluster_connection import ClusterConnection
-    from etcdpilot.model.spec.cluster import Roster
 
 
 class AskedMembers(Struct, frozen=True):

@@ -1,7 +1,5 @@
 """How a client reaches etcd in pods: at which URLs, and with which certificate and password."""
 
-from __future__ import annotations
-
 import posixpath
 from collections import Counter
 from collections.abc import Iterator, Sequence

@@ -1,7 +1,5 @@
 """Finds the pods of a StatefulSet or a Service, and the container that runs etcd."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Sequence
 from contextlib import suppress

@@ -1,7 +1,5 @@
 """Reads the status, the events and the logs of pods, and their disruption budgets."""
 
-from __future__ import annotations
-
 import asyncio
 import math
 import re

@@ -1,8 +1,6 @@
 """How a pod starts etcd: its variables, its options, and the files that Secrets and ConfigMaps
 give it. Nothing runs in the pod for that, because many images have no shell."""
 
-from __future__ import annotations
-
 import base64
 import errno
 import posixpath

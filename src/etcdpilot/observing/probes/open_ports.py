@@ -21,10 +21,10 @@ from etcdpilot.hosts.member_routes import is_refusal
 from etcdpilot.hosts.setup import measurements
 from etcdpilot.model.addresses import MemberUrl
 from etcdpilot.model.errors import HostFailed
+from etcdpilot.model.spec.cluster import MemberSpec
 
 if TYPE_CHECKING:
     from etcdpilot.hosts.ssh import SshHost
-    from etcdpilot.model.spec.cluster import MemberSpec
 
 CONNECT_SECONDS = 2.0  # Linux repeats a lost SYN after one
 LISTEN_TRIES, LISTEN_PAUSE = 50, 0.02

@@ -1,8 +1,6 @@
 """Asks the ports of a member that gives no status. Its peer port needs neither a login nor a
 quorum, and answers while the client port still waits for a leader."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import ssl

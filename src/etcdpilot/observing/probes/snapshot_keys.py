@@ -10,6 +10,7 @@ import asyncio
 from collections.abc import AsyncIterator, Callable, Iterator
 from contextlib import closing, contextmanager
 from itertools import chain
+from pathlib import Path
 from statistics import fmean
 from typing import TYPE_CHECKING
 
@@ -26,7 +27,6 @@ from etcdpilot.model.reports.progress import DownloadProgress, report
 
 if TYPE_CHECKING:
     import sqlite3
-    from pathlib import Path
 
     from etcdpilot.etcd.api.snapshot_stream import SnapshotStream
 

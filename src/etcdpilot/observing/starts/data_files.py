@@ -1,7 +1,5 @@
 """Reads the database and the raft log of a member through a shell beside them, piece by piece."""
 
-from __future__ import annotations
-
 import asyncio
 import time
 from collections.abc import Callable, Collection, Sequence

@@ -1,7 +1,5 @@
 """Groups the folders around a member's data into copies, by their names and without I/O."""
 
-from __future__ import annotations
-
 import posixpath
 import re
 from collections.abc import Iterator

@@ -1,7 +1,5 @@
 """Reads the directory in which a member's timer saves snapshots. No snapshot is fetched."""
 
-from __future__ import annotations
-
 import json
 import posixpath
 from collections.abc import Collection, Iterable, Iterator, Sequence

@@ -4,8 +4,6 @@ A planner decides on the steps, and refuses what only it can know. A check that 
 steps and on the state of the cluster belongs in `CHECKS`, so that no planner can forget it.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from copy import replace
 from typing import Literal

@@ -4,8 +4,6 @@ A check that depends only on the snapshot and on the new members belongs in `CHE
 platform gets it. A platform can leave one out only by name, and with a reason.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from typing import Literal
 

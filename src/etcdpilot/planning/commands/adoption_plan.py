@@ -4,8 +4,6 @@ The identity comes from members that answer, or else from their data. Where the 
 each other, nothing is chosen: a wrong choice would later overwrite the right data.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator, Mapping, Sequence
 from copy import replace

@@ -18,8 +18,6 @@ The start is the point of no return, because both clusters may have acknowledged
 Nothing can be known of a majority that returns later, or that this machine cannot reach.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from copy import replace
 

@@ -1,7 +1,5 @@
 """Finds the reasons why a restore or a recovery must not go on."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from copy import replace
 

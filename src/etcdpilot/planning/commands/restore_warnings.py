@@ -1,7 +1,5 @@
 """Words what the user should know before agreeing to a restore or a recovery."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from copy import replace
 

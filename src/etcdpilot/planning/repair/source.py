@@ -3,8 +3,6 @@
 Every recovery and rebuild asks `choose`, on every platform. They differ only in their `SourceWish`.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from copy import replace
 from functools import partial

@@ -1,7 +1,5 @@
 """Takes backups on a schedule, and collects those that members have taken."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator, Callable, Mapping
 from copy import replace
 from functools import partial

@@ -4,8 +4,6 @@ etcd's pages have no checksums, so a salvage cannot see a changed value, a chang
 old record. Another copy can. If a checksum vouches for that copy, its records are taken.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from copy import replace
 from dataclasses import dataclass, field

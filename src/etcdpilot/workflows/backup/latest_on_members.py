@@ -5,8 +5,6 @@ a store, a newer one that is damaged is never passed over without the user. A ho
 answer is only named.
 """
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator, Callable, Sequence
 from contextlib import AsyncExitStack, asynccontextmanager
 from dataclasses import dataclass, field

@@ -1,8 +1,6 @@
 """A restore drill in a temporary pod, with the image of the members and the steps of their restore.
 It needs no etcd on this machine, and no volume."""
 
-from __future__ import annotations
-
 import asyncio
 from copy import replace
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Restores a whole cluster from a snapshot. `recovery.py` uses the members' own data."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from contextlib import AsyncExitStack, suppress
 from copy import replace

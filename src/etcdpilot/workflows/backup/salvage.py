@@ -1,7 +1,5 @@
 """Makes a sound snapshot from a data directory or a database file on this machine."""
 
-from __future__ import annotations
-
 import base64
 import json
 import os

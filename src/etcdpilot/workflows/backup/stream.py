@@ -1,7 +1,5 @@
 """Records every change of a cluster, until it is told to stop."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable
 from contextlib import AbstractAsyncContextManager, suppress

@@ -5,8 +5,6 @@ acknowledged writes: without a majority, a member does not learn that they are c
 used if the copy of their files is not complete.
 """
 
-from __future__ import annotations
-
 import asyncio
 import shutil
 from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence

@@ -20,10 +20,10 @@ from etcdpilot.state.restores import (
     unfinished,
 )
 from etcdpilot.workflows.change.cluster_lock import at_work
+from etcdpilot.workflows.context.cluster_context import ClusterContext, LockedContext
 
 if TYPE_CHECKING:
     from etcdpilot.workflows.change.interface import Stage
-    from etcdpilot.workflows.context.cluster_context import ClusterContext, LockedContext
 
 REMOVAL_SECONDS = 30.0
 

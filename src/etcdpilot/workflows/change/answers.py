@@ -11,6 +11,7 @@ from etcdpilot.diagnosing.rules import diagnosis_of
 from etcdpilot.diagnosing.summary.status_view import status_of
 from etcdpilot.model.reports.backups import Backups
 from etcdpilot.model.reports.evidence import ClusterEvidence
+from etcdpilot.model.reports.status import Status
 from etcdpilot.model.spec.backups import LastCopy, interval_of
 from etcdpilot.model.spec.cluster import ClusterSpec
 from etcdpilot.observing.members.brief_answers import ask_briefly
@@ -35,7 +36,6 @@ from etcdpilot.state.stopped_members import recorded_stops
 from etcdpilot.workflows.change.returned_members import answering_on_left_hosts
 
 if TYPE_CHECKING:
-    from etcdpilot.model.reports.status import Status
     from etcdpilot.workflows.context.cluster_context import ClusterContext
 
 

@@ -17,6 +17,7 @@ from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import Problem, Refused, SpecError, StalePlanError
 from etcdpilot.model.inputs import CLUSTER_FILE
 from etcdpilot.model.next_step import RESTORES
+from etcdpilot.model.plans.plans import Plan
 from etcdpilot.model.spec.cluster import ClusterSpec, FileText
 from etcdpilot.state.adoptions import adopted_text
 from etcdpilot.state.directory import StateFolder
@@ -28,7 +29,6 @@ from etcdpilot.workflows.change.purposes import every_edit
 from etcdpilot.workflows.context import cluster_context, cluster_file
 
 if TYPE_CHECKING:
-    from etcdpilot.model.plans.plans import Plan
     from etcdpilot.workflows.change.pending_edits import Basis
 
 

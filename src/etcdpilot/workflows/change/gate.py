@@ -4,14 +4,11 @@ It reads the copies (`member_copies.py`), and lets `planning/checks/gate_verdict
 that would lose a write without consent gets a refusal, which names the answers.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Sequence
 from contextlib import suppress
 from copy import replace
 from functools import partial
-from typing import TYPE_CHECKING
 
 from etcdpilot.diagnosing.cluster_state import serving_apart
 from etcdpilot.diagnosing.database.data_rules import different_data
@@ -24,6 +21,7 @@ from etcdpilot.diagnosing.faults.start_faults import failed_member, member_for
 from etcdpilot.drivers.registry import driver_of
 from etcdpilot.libs.memory import ABOVE_LEAVES, return_large_blocks
 from etcdpilot.model.advice import Command, Remedy
+from etcdpilot.model.consent import Consent
 from etcdpilot.model.errors import HostFailed
 from etcdpilot.model.etcd.comparison import Effort
 from etcdpilot.model.knowledge import Known
@@ -32,9 +30,13 @@ from etcdpilot.model.next_step import Topic
 from etcdpilot.model.plans.plans import Plan, Refusal
 from etcdpilot.model.reports.clearance import Clearance, PlannedLoss, open_topic
 from etcdpilot.model.reports.copies import NO_COPIES, Copies, DataCopy
+from etcdpilot.model.reports.evidence import ClusterEvidence
 from etcdpilot.model.reports.given_up import given_up_beside
 from etcdpilot.model.reports.histories import History
+from etcdpilot.model.reports.starts import MemberLocation, StartEvidence
 from etcdpilot.model.sentences import listed
+from etcdpilot.model.state.installed import InstalledMember
+from etcdpilot.model.state.restore_record import GivenUpCopy
 from etcdpilot.model.steps.correction_steps import RecordCorrections
 from etcdpilot.model.steps.restore_steps import KeepDeletedFiles
 from etcdpilot.model.steps.steps import MoveData
@@ -61,15 +63,7 @@ from etcdpilot.workflows.change.voter_agreement import (
     with_last_copies_kept,
     with_voters_agreeing,
 )
-
-if TYPE_CHECKING:
-    from etcdpilot.model.consent import Consent
-    from etcdpilot.model.reports.copies import DataCopy
-    from etcdpilot.model.reports.evidence import ClusterEvidence
-    from etcdpilot.model.reports.starts import MemberLocation, StartEvidence
-    from etcdpilot.model.state.installed import InstalledMember
-    from etcdpilot.model.state.restore_record import GivenUpCopy
-    from etcdpilot.workflows.context.cluster_context import ClusterContext
+from etcdpilot.workflows.context.cluster_context import ClusterContext
 
 STORE_SECONDS = 5.0  # a store that does not answer must not prolong an outage
 

@@ -21,6 +21,7 @@ from etcdpilot.libs.prompts import timeout_after_questions
 from etcdpilot.model.errors import HostFailed, LockLost, SpecError
 from etcdpilot.model.json_values import to_json
 from etcdpilot.model.next_step import RESTORES
+from etcdpilot.model.spec.cluster import FileText
 from etcdpilot.model.spec.files import FileToWrite
 from etcdpilot.model.state.generations import (
     CAS,
@@ -39,19 +40,18 @@ from etcdpilot.observing.host_generations import ANSWER_SECONDS, HostGenerations
 from etcdpilot.planning.checks.outdated import after_applying, as_begun
 from etcdpilot.rendering.marker import generation_path
 from etcdpilot.state.adoptions import forget_adopted
+from etcdpilot.state.directory import LockedState
 from etcdpilot.state.generation_records import digests_of_parts, note_had
 from etcdpilot.state.lock import user
 from etcdpilot.state.records import COPIED_FOR, FORMER, GENERATION, LINEAGE_SUFFIX, PASSWORDS
 from etcdpilot.state.restores import has_switched, under_way
 from etcdpilot.workflows.change.applied_retention import agreed_settings, note_retention
 from etcdpilot.workflows.change.outdated_copies import cluster_ids_of, is_tracked, latest
+from etcdpilot.workflows.context.cluster_context import LockedContext
 
 if TYPE_CHECKING:
     from etcdpilot.model.plans.plans import Plan
-    from etcdpilot.model.spec.cluster import FileText
-    from etcdpilot.state.directory import LockedState
     from etcdpilot.workflows.change.interface import Stage
-    from etcdpilot.workflows.context.cluster_context import LockedContext
 
 MOST_ANCESTORS = 100
 UPKEEP = "upkeep run"

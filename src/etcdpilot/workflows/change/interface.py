@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Callable, Sequence
+from collections.abc import Awaitable, Callable, Mapping, Sequence
 from copy import replace
 from dataclasses import dataclass, field
 from enum import Enum, auto
@@ -18,23 +18,21 @@ from etcdpilot.model.errors import ClusterFailed, LeftUnhealthy, Refused
 from etcdpilot.model.plans.events import Event
 from etcdpilot.model.plans.plans import Plan, Refusal
 from etcdpilot.model.reports.copies import NO_COPIES, Copies
+from etcdpilot.model.spec.cluster import ClusterSpec
+from etcdpilot.model.spec.files import FileToWrite
+from etcdpilot.model.state.generations import Generation
+from etcdpilot.model.state.recorded_state import LostHost
+from etcdpilot.model.state.restore_record import GivenUpCopy
 from etcdpilot.state.directory import StateFolder
 from etcdpilot.workflows.change import operations
 from etcdpilot.workflows.change.purposes import Purpose, no_edit
 from etcdpilot.workflows.context.cluster_context import ClusterContext, LockedContext
 
 if TYPE_CHECKING:
-    from collections.abc import Mapping
-
     from etcdpilot.drivers.member_volume import RejoinVolume
     from etcdpilot.model.plans.agreement import ComparedVoters
     from etcdpilot.model.reports.status import Status
     from etcdpilot.model.reports.way_back import WayBack
-    from etcdpilot.model.spec.cluster import ClusterSpec
-    from etcdpilot.model.spec.files import FileToWrite
-    from etcdpilot.model.state.generations import Generation
-    from etcdpilot.model.state.recorded_state import LostHost
-    from etcdpilot.model.state.restore_record import GivenUpCopy
     from etcdpilot.state.runs import RunRecord
 
 

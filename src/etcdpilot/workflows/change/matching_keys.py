@@ -17,10 +17,10 @@ from etcdpilot.model.etcd.comparison import (
     Processes,
 )
 from etcdpilot.model.knowledge import Known
+from etcdpilot.model.reports.evidence import ClusterEvidence
 from etcdpilot.observing.members.member_evidence import look_at_members
 
 if TYPE_CHECKING:
-    from etcdpilot.model.reports.evidence import ClusterEvidence
     from etcdpilot.workflows.context.cluster_context import ClusterContext
 
 LONGEST = timedelta(minutes=10)  # a failing disk needs no restart

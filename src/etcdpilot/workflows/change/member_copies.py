@@ -17,9 +17,11 @@ from etcdpilot.etcd.endpoints import Endpoint
 from etcdpilot.model.errors import HostFailed
 from etcdpilot.model.knowledge import Unknown
 from etcdpilot.model.reports.copies import Copies, CopyKind, CopyProcess, DataCopy, judged
+from etcdpilot.model.reports.evidence import ClusterEvidence
 from etcdpilot.model.reports.histories import contested, histories_of
 from etcdpilot.model.reports.raft_logs import NO_LOG, RaftLog, Relation, compare_logs
 from etcdpilot.model.reports.starts import DataReport, MemberLocation, StartEvidence
+from etcdpilot.model.spec.cluster import ClusterSpec
 from etcdpilot.model.state.installed import machine_at
 from etcdpilot.workflows.change.failed_starts import locate_member
 
@@ -28,8 +30,6 @@ if TYPE_CHECKING:
     from etcdpilot.etcd.client import CoreClient
     from etcdpilot.etcd.cluster_connection import ClusterConnection
     from etcdpilot.hosts.scripts.failed_start_scripts import RunScript
-    from etcdpilot.model.reports.evidence import ClusterEvidence
-    from etcdpilot.model.spec.cluster import ClusterSpec
     from etcdpilot.workflows.context.cluster_context import ClusterContext
 
 OPENING_SECONDS = 60.0  # for a pod that mounts the volume

@@ -5,6 +5,7 @@ from collections.abc import Iterator
 from copy import replace
 from typing import TYPE_CHECKING
 
+from etcdpilot.model.plans.plans import Plan
 from etcdpilot.model.state.membership import Membership
 from etcdpilot.model.state.operations import OpenOperation, OperationKind, ReplacedMember
 from etcdpilot.observing.members.member_status import ask, patience_with
@@ -16,7 +17,6 @@ from etcdpilot.state.records import GIVEN_UP, IMPORTING, KEPT_DATA
 from etcdpilot.state.restores import begun
 
 if TYPE_CHECKING:
-    from etcdpilot.model.plans.plans import Plan
     from etcdpilot.workflows.context.cluster_context import ClusterContext, LockedContext
 
 

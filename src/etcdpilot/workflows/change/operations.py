@@ -1,6 +1,6 @@
 """Joins observing, planning and applying into the operations that other workflows use."""
 
-from collections.abc import AsyncGenerator, Awaitable, Callable
+from collections.abc import AsyncGenerator, Awaitable, Callable, Mapping
 from copy import replace
 from functools import partial
 from typing import TYPE_CHECKING
@@ -10,8 +10,11 @@ from etcdpilot.libs.prompts import ask_in_own_thread
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import PLAN_AGAIN, Refused, StalePlanError
 from etcdpilot.model.etcd.v2_api import REMOVED
-from etcdpilot.model.plans.events import Done, PlanBecameStale, Waiting
-from etcdpilot.model.plans.plans import Refusal
+from etcdpilot.model.plans.events import Done, Event, PlanBecameStale, Waiting
+from etcdpilot.model.plans.plans import Plan, PlanningInput, Refusal
+from etcdpilot.model.spec.cluster import ClusterSpec
+from etcdpilot.model.spec.files import FileToWrite
+from etcdpilot.model.state.recorded_state import RecordedState
 from etcdpilot.model.steps.release_steps import CheckOldRelease, CheckStoredMembership
 from etcdpilot.model.steps.step_facts import Trait, hosts_with_trait
 from etcdpilot.model.steps.steps import SaveSnapshot
@@ -40,17 +43,10 @@ from etcdpilot.workflows.context.machines import note_newcomers
 from etcdpilot.workflows.context.time_limit import TIME_LIMIT
 
 if TYPE_CHECKING:
-    from collections.abc import Mapping
-
     from etcdpilot.applying.executor import StepExecutor
     from etcdpilot.backups.saving import Saved
     from etcdpilot.drivers.member_volume import RejoinVolume
     from etcdpilot.model.plans.agreement import ComparedVoters
-    from etcdpilot.model.plans.events import Event
-    from etcdpilot.model.plans.plans import Plan, PlanningInput
-    from etcdpilot.model.spec.cluster import ClusterSpec
-    from etcdpilot.model.spec.files import FileToWrite
-    from etcdpilot.model.state.recorded_state import RecordedState
     from etcdpilot.state.journal import Journal
 
 type SnapshotSaver = Callable[[ClusterContext], Awaitable[Saved | None]]

@@ -1,7 +1,5 @@
 """Gives a change the cluster file as it was last applied, plus the edits that are its purpose."""
 
-from __future__ import annotations
-
 from copy import replace
 from dataclasses import dataclass
 

@@ -11,6 +11,7 @@ from etcdpilot.model.spec.cluster import ClusterSpec
 from etcdpilot.model.spec.issuers import KEY_IS_OUTSIDE
 from etcdpilot.model.spec.revocations import EMPTY_LIST
 from etcdpilot.model.state.membership import MemberState
+from etcdpilot.model.state.observation import Observation
 from etcdpilot.model.state.recorded_state import RecordedState
 from etcdpilot.model.state.restore_record import token_hash
 from etcdpilot.observing.members.cluster_observation import observe
@@ -29,7 +30,6 @@ from etcdpilot.workflows.context.cluster_context import ClusterContext, new_iden
 
 if TYPE_CHECKING:
     from etcdpilot.model.findings import Finding
-    from etcdpilot.model.state.observation import Observation
 
 
 SETTLED = (MemberState.VOTING, MemberState.DOWN)

@@ -24,6 +24,7 @@ from etcdpilot.model.findings import Finding
 from etcdpilot.model.plans.plans import Plan, Refusal
 from etcdpilot.model.reports.finding_groups import folded, merged
 from etcdpilot.model.reports.host_checks import HERE, HostConditions, Link
+from etcdpilot.model.spec.cluster import ClusterSpec, MemberSpec
 from etcdpilot.model.steps.step_facts import DataEffect, Trait, affected, hosts_with_trait
 from etcdpilot.model.steps.steps import Step, WriteFiles
 from etcdpilot.observing import new_hosts
@@ -32,7 +33,6 @@ from etcdpilot.observing.probes import open_ports
 from etcdpilot.platforms.registry import platform_of
 
 if TYPE_CHECKING:
-    from etcdpilot.model.spec.cluster import ClusterSpec, MemberSpec
     from etcdpilot.workflows.context.cluster_context import ClusterContext
 
 

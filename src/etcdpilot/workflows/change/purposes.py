@@ -13,11 +13,11 @@ from typing import TYPE_CHECKING
 from msgspec import Struct
 
 from etcdpilot.model.etcd.etcd_options import available, option
+from etcdpilot.model.etcd.versions import Version
 from etcdpilot.model.spec.pods import numbered_members
 from etcdpilot.model.state.generations import SettingChange
 
 if TYPE_CHECKING:
-    from etcdpilot.model.etcd.versions import Version
     from etcdpilot.model.spec.cluster import ClusterSpec
 
 OPTION = re.compile(r"(?:etcd|members\[[^]]*\])\.options\.(.+)")

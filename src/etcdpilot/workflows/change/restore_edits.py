@@ -4,8 +4,6 @@ All its members start at once, and nothing is rolled back. So they get the setti
 last ran, and every other edit waits for `apply`.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Collection, Iterator
 from contextlib import suppress

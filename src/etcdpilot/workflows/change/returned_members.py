@@ -9,12 +9,12 @@ from etcdpilot.etcd.endpoints import Endpoint
 from etcdpilot.etcd.transport.probe_deadlines import scaled
 from etcdpilot.libs.prompts import timeout_after_questions
 from etcdpilot.model.knowledge import Known
+from etcdpilot.model.spec.cluster import MemberSpec
+from etcdpilot.model.state.observation import HostObservation, ReturnedMember
 from etcdpilot.observing.members.member_status import former_cluster_at
 from etcdpilot.workflows.context.machines import left_machines
 
 if TYPE_CHECKING:
-    from etcdpilot.model.spec.cluster import MemberSpec
-    from etcdpilot.model.state.observation import HostObservation, ReturnedMember
     from etcdpilot.workflows.context.cluster_context import ClusterContext
 
 HOST_SECONDS = 10.0

@@ -14,12 +14,15 @@ from typing import TYPE_CHECKING, NamedTuple
 
 from etcdpilot.drivers.registry import driver_of
 from etcdpilot.hosts.data_directory.disk_room import disk_use, disks_of
+from etcdpilot.hosts.scripts.failed_start_scripts import RunScript
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.code_names import TOO_LITTLE_DISK_SPACE
 from etcdpilot.model.errors import HostFailed
+from etcdpilot.model.etcd.answers import MemberStatus
 from etcdpilot.model.knowledge import Known
 from etcdpilot.model.member_refs import retired
 from etcdpilot.model.plans.plans import Plan, Refusal
+from etcdpilot.model.reports.copies import DataCopy
 from etcdpilot.model.reports.disk_room import (
     MARGIN,
     NEW_WAL,
@@ -32,23 +35,20 @@ from etcdpilot.model.reports.disk_room import (
     Shortage,
     shortages,
 )
+from etcdpilot.model.reports.starts import MemberLocation
 from etcdpilot.model.sentences import listed
 from etcdpilot.model.state.membership import MemberState
 from etcdpilot.model.steps.correction_steps import EmptyMembers
 from etcdpilot.model.steps.restore_steps import PrepareData, SwitchToRestoredCluster
 from etcdpilot.model.steps.step_facts import DataEffect, affected
+from etcdpilot.model.steps.steps import Step
 from etcdpilot.model.units import size
 from etcdpilot.observing.members.member_status import ask_only
 
 if TYPE_CHECKING:
     from etcdpilot.drivers.member_volume import RejoinVolume
     from etcdpilot.hosts.data_directory.member_data import MemberData
-    from etcdpilot.hosts.scripts.failed_start_scripts import RunScript
-    from etcdpilot.model.etcd.answers import MemberStatus
-    from etcdpilot.model.reports.copies import DataCopy
-    from etcdpilot.model.reports.starts import MemberLocation
     from etcdpilot.model.state.restore_record import RestoreSource
-    from etcdpilot.model.steps.steps import Step
     from etcdpilot.workflows.context.cluster_context import ClusterContext
 
 

@@ -17,6 +17,8 @@ from etcdpilot.model.advice import Command
 from etcdpilot.model.errors import SpecError
 from etcdpilot.model.etcd.versions import Version
 from etcdpilot.model.state.rotation import PHASES
+from etcdpilot.planning.commands.space_plans import Worth
+from etcdpilot.planning.converge.repair_first import WHOLE
 from etcdpilot.releases.named_releases import shelf_of
 from etcdpilot.workflows.change import operations
 from etcdpilot.workflows.change.interface import Change, Goal
@@ -99,7 +101,6 @@ def defrag(
     min_free: int | None = None,
     all_: bool = False,
 ) -> Change:
-    from etcdpilot.planning.commands.space_plans import Worth
     from etcdpilot.workflows.members.free_space import defragment
 
     share = None if min_share is None else min_share / 100
@@ -194,8 +195,6 @@ def member_promote() -> Change:
 
 def repair_first(change: Change) -> Change:
     """Let a plan end before it removes other members, which only `apply` can confirm."""
-    from etcdpilot.planning.converge.repair_first import WHOLE
-
     return replace(change, waived=change.waived | {WHOLE})
 
 

@@ -5,12 +5,12 @@ from typing import TYPE_CHECKING
 
 from etcdpilot.model.errors import EtcdpilotError
 from etcdpilot.model.spec.backups import StoreSpec
+from etcdpilot.model.spec.cluster import ClusterSpec
 from etcdpilot.state.directory import StateFolder
 
 if TYPE_CHECKING:
     from etcdpilot.backups.interface import SnapshotStore
     from etcdpilot.backups.keyring import Keyring
-    from etcdpilot.model.spec.cluster import ClusterSpec
 
 LOCAL_STORE = "backups"  # below the state directory
 

@@ -13,13 +13,13 @@ from msgspec import Struct
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import Problem, SpecError
 from etcdpilot.model.spec.cluster import ClientAccess, ClusterSpec
+from etcdpilot.model.spec.managers import Manager
 from etcdpilot.state.directory import StateFolder
 from etcdpilot.state.records import IMPORTING
 from etcdpilot.state.store import RecordPlaces
 
 if TYPE_CHECKING:
     from etcdpilot.etcd.cluster_connection import ClientConfig
-    from etcdpilot.model.spec.managers import Manager
     from etcdpilot.model.state.installed import InstalledMember
     from etcdpilot.workflows.context.cluster_context import ClusterContext
     from etcdpilot.workflows.context.over_pods import FoundPods

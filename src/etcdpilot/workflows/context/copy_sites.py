@@ -15,6 +15,7 @@ from etcdpilot.drivers.registry import driver_of
 from etcdpilot.etcd.transport.probe_deadlines import scaled
 from etcdpilot.hosts.cluster_hosts import hosts_of
 from etcdpilot.hosts.scripts.failed_start_scripts import RunScript
+from etcdpilot.kube.interface import CLAIM
 from etcdpilot.libs.prompts import timeout_after_questions
 from etcdpilot.model.errors import HostFailed
 from etcdpilot.model.member_refs import MemberRef, MemberRole, plain_name, retired
@@ -149,7 +150,6 @@ async def claim_sites(context: ClusterContext) -> list[CopySite]:
     """List the claims that etcd has run with, also those of former members."""
     from etcdpilot.drivers.pod_claims import Claim
     from etcdpilot.drivers.pod_namespace import InNamespace
-    from etcdpilot.kube.interface import CLAIM
 
     own, labels = InNamespace(context.wanted), f"{CLUSTER_LABEL}={context.wanted.name}"
     claims = map(Claim, await own.api.list(CLAIM, own.namespace, labels=labels))

@@ -4,8 +4,6 @@ The readers fill it: `stored_copies.py` with backups and recorded changes, `kept
 data that was set aside, and `loss_survey.py` with the members.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable, Iterable, Iterator
 from contextlib import AbstractAsyncContextManager, AsyncExitStack, contextmanager

@@ -3,8 +3,6 @@
 It only informs: what cannot be read is named, and never keeps a recovery from going on.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable, Collection, Iterable, Sequence
 from contextlib import AbstractAsyncContextManager, nullcontext

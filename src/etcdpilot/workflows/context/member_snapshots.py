@@ -11,7 +11,11 @@ from typing import TYPE_CHECKING
 
 from msgspec import Struct
 
+from etcdpilot.backups.plain_snapshot import BackupInput, NoSnapshot, private_folder
 from etcdpilot.drivers.registry import driver_of
+from etcdpilot.files.user_files import digest_of
+from etcdpilot.hosts.scripts.failed_start_scripts import RunScript
+from etcdpilot.libs.snapshot.values import Fault, FaultKind
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import EtcdpilotError, HostFailed, SpecError
 from etcdpilot.model.reports.member_snapshots import (
@@ -21,6 +25,7 @@ from etcdpilot.model.reports.member_snapshots import (
     SnapshotOrigin,
 )
 from etcdpilot.model.spec.backups import interval_of
+from etcdpilot.model.state.installed import InstalledMember
 from etcdpilot.observing.installed.snapshot_timer import marker_of, read_timer, timer_unit_of
 from etcdpilot.observing.starts.snapshot_directories import hashed, identified, listed
 from etcdpilot.rendering.schedule import on_members, timer_unit
@@ -29,9 +34,6 @@ from etcdpilot.state.schedules import members_were_asked
 from etcdpilot.workflows.context.copy_sites import CopySite, impatient_shell, place_of
 
 if TYPE_CHECKING:
-    from etcdpilot.backups.plain_snapshot import BackupInput
-    from etcdpilot.hosts.scripts.failed_start_scripts import RunScript
-    from etcdpilot.model.state.installed import InstalledMember
     from etcdpilot.workflows.context.cluster_context import ClusterContext
     from etcdpilot.workflows.context.inventory import Inventory
 
@@ -123,10 +125,7 @@ class SnapshotPlaces(Struct, frozen=True):
     @asynccontextmanager
     async def opened(self, snapshot: MemberSnapshot) -> AsyncIterator[BackupInput]:
         """Yield a copy on this machine. Raise NoSnapshot if it is not what its member has saved."""
-        from etcdpilot.backups.plain_snapshot import BackupInput, NoSnapshot, private_folder
-        from etcdpilot.files.user_files import digest_of
         from etcdpilot.hosts.data_directory.data_files import download
-        from etcdpilot.libs.snapshot.values import Fault, FaultKind
 
         with private_folder(snapshot.name) as folder:
             copy = folder / f"{snapshot.name}.db"

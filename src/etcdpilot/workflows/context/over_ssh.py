@@ -1,8 +1,6 @@
 """--host: finds the members of a cluster on hosts over SSH, and reaches etcd through these hosts.
 Nothing is written there, and nothing that is read there is written here."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import ExitStack, contextmanager, suppress

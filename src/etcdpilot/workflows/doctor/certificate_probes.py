@@ -23,13 +23,13 @@ from etcdpilot.model.reports.evidence import (
 from etcdpilot.observing.certificates.external_certificates import look_at_external_certificates
 from etcdpilot.observing.certificates.stray_authority import authority_findings
 from etcdpilot.observing.installed.host_views import with_key_pairs, with_right_cas
+from etcdpilot.observing.members.signs import Hosts
 from etcdpilot.observing.members.silent_members import without_waiting_again
 from etcdpilot.observing.probes.served_certificates import ports_of
 from etcdpilot.workflows.doctor.own_hosts import observed_once
 from etcdpilot.workflows.pki import certificate_commands
 
 if TYPE_CHECKING:
-    from etcdpilot.observing.members.signs import Hosts
     from etcdpilot.workflows.doctor.look import Look
 
 

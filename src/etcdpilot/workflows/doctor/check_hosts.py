@@ -14,7 +14,9 @@ from etcdpilot.diagnosing.cluster_state import refusal_finding
 from etcdpilot.diagnosing.new_hosts.hardware_findings import host_findings
 from etcdpilot.files.environment import child_environment
 from etcdpilot.hosts.setup import measurements
+from etcdpilot.model.reports.hardware import Load
 from etcdpilot.model.reports.host_checks import HERE, HostCheck, HostConditions, HostReport, Link
+from etcdpilot.model.spec.cluster import MemberSpec
 from etcdpilot.model.state.restore_record import DEFAULT_QUOTA
 from etcdpilot.observing.dns_lookups import host_of
 from etcdpilot.observing.new_hosts import read_conditions
@@ -29,12 +31,10 @@ from etcdpilot.workflows.change.preconditions import (
     check_preconditions,
     without_consequences,
 )
+from etcdpilot.workflows.context.cluster_context import ClusterContext
 
 if TYPE_CHECKING:
     from etcdpilot.hosts.ssh import SshHost
-    from etcdpilot.model.reports.hardware import Load
-    from etcdpilot.model.spec.cluster import MemberSpec
-    from etcdpilot.workflows.context.cluster_context import ClusterContext
 
 TRIES = 5  # a connection takes one round trip; the quickest of a few is the closest to it
 

@@ -18,15 +18,15 @@ from etcdpilot.model.code_names import REFUSED_PASSWORD
 from etcdpilot.model.findings import Finding, HealthQuestion, Severity
 from etcdpilot.model.knowledge import Known
 from etcdpilot.model.reports.evidence import ClusterEvidence
+from etcdpilot.model.spec.cluster import ClusterSpec
+from etcdpilot.model.spec.users import UserSpec
 from etcdpilot.model.state.client_addresses import place
 from etcdpilot.observing.members.etcd_users import is_refused
 from etcdpilot.state.user_passwords import usable_password
 from etcdpilot.workflows.doctor.look import Look
 
 if TYPE_CHECKING:
-    from etcdpilot.model.spec.cluster import ClusterSpec
     from etcdpilot.model.spec.consumers import ConsumerSpec
-    from etcdpilot.model.spec.users import UserSpec
     from etcdpilot.workflows.context.cluster_context import ClusterContext
 
 LOGIN_SECONDS = 3.0

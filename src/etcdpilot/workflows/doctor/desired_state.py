@@ -1,11 +1,8 @@
 """Compares an observed cluster with its cluster file and its state directory."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator
 from copy import replace
-from typing import TYPE_CHECKING
 
 from etcdpilot.model.etcd.answers import MemberStatus
 from etcdpilot.model.knowledge import Known, Unknown
@@ -44,12 +41,9 @@ from etcdpilot.workflows.change.lost_hosts import notice_returns
 from etcdpilot.workflows.change.open_operations import binding_operations
 from etcdpilot.workflows.change.planning_input import with_doubtful_data, with_users_observed
 from etcdpilot.workflows.change.revocation_records import with_whole_list
+from etcdpilot.workflows.context.cluster_context import ClusterContext
 from etcdpilot.workflows.doctor.look import Look, ObservedHosts
 from etcdpilot.workflows.doctor.own_hosts import observed_once
-
-if TYPE_CHECKING:
-    from etcdpilot.workflows.context.cluster_context import ClusterContext
-
 
 PLACE_SETTING = re.compile(r"""^(ETCD_\w+_(?:DIR|FILE|URLS))=["']?([^"'\r\n]+)""", re.M)
 

@@ -24,6 +24,8 @@ from etcdpilot.model.code_names import MEMBER_DOWN, MEMBER_STOPPED
 from etcdpilot.model.errors import EtcdpilotError
 from etcdpilot.model.etcd.comparison import Effort
 from etcdpilot.model.reports.depth import Depth
+from etcdpilot.model.reports.diagnosis import Diagnosis
+from etcdpilot.model.reports.status import Status
 from etcdpilot.workflows.context.external import open_endpoints
 from etcdpilot.workflows.doctor.examinations import has_met_restart
 from etcdpilot.workflows.doctor.look import Look
@@ -31,8 +33,6 @@ from etcdpilot.workflows.doctor.probes import collect_evidence
 from etcdpilot.workflows.doctor.running_change_probe import running_change
 
 if TYPE_CHECKING:
-    from etcdpilot.model.reports.diagnosis import Diagnosis
-    from etcdpilot.model.reports.status import Status
     from etcdpilot.workflows.context.cluster_context import ClusterContext
 
 # Gets a status that is not healthy, before the diagnosis goes on to the hosts.

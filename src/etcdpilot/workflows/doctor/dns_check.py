@@ -7,14 +7,14 @@ from typing import TYPE_CHECKING
 
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import Refused, SpecError
+from etcdpilot.model.findings import Finding
+from etcdpilot.model.reports.dns_answers import NamesObservation
 from etcdpilot.model.spec.cluster import ClusterSpec, Dns
 from etcdpilot.observing.dns_lookups import look_at_names
 from etcdpilot.planning.checks.dns_checks import name_findings, peers_in_dns
 from etcdpilot.workflows.change import planning_input
 
 if TYPE_CHECKING:
-    from etcdpilot.model.findings import Finding
-    from etcdpilot.model.reports.dns_answers import NamesObservation
     from etcdpilot.workflows.context.cluster import Cluster
 
 

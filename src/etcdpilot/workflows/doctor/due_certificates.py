@@ -13,6 +13,7 @@ from copy import replace
 from datetime import datetime, timedelta
 from typing import TYPE_CHECKING
 
+from etcdpilot.etcd.cluster_connection import TlsCredentials
 from etcdpilot.hosts.foreign.this_machine import LocalMachine
 from etcdpilot.libs.prompts import timeout_after_questions
 from etcdpilot.model.knowledge import Known, Unknown
@@ -21,6 +22,7 @@ from etcdpilot.model.reports.evidence import (
     ClusterEvidence,
     MemberEvidence,
 )
+from etcdpilot.model.state.used_certificates import UsedCertificate
 from etcdpilot.model.unreachable import NoAnswer
 from etcdpilot.observing.certificates.certificates_here import (
     certificates_here,
@@ -31,9 +33,7 @@ from etcdpilot.state.records import CLIENTS
 from etcdpilot.workflows.doctor.doubts import doubting
 
 if TYPE_CHECKING:
-    from etcdpilot.etcd.cluster_connection import TlsCredentials
     from etcdpilot.model.spec.consumers import ConsumerSpec
-    from etcdpilot.model.state.used_certificates import UsedCertificate
     from etcdpilot.workflows.context.cluster_context import ClusterContext
     from etcdpilot.workflows.doctor.look import Look
 

@@ -20,6 +20,10 @@ from etcdpilot.etcd.transport.probe_deadlines import scaled
 from etcdpilot.model.addresses import MemberUrl, is_own_machine
 from etcdpilot.model.etcd.peer_urls import EVERY_ADDRESS, urls_in
 from etcdpilot.model.reports.depth import Depth
+from etcdpilot.model.reports.evidence import ClusterEvidence
+from etcdpilot.model.reports.reachability import PortAccess
+from etcdpilot.model.spec.containers import Engine
+from etcdpilot.model.state.installed import InstalledMember
 from etcdpilot.model.state.member_state import Standing
 from etcdpilot.observing.probes.port_access import (
     QUICK_SECONDS,
@@ -31,10 +35,6 @@ from etcdpilot.workflows.doctor.look import Look
 
 if TYPE_CHECKING:
     from etcdpilot.hosts.cluster_hosts import ClusterHosts
-    from etcdpilot.model.reports.evidence import ClusterEvidence
-    from etcdpilot.model.reports.reachability import PortAccess
-    from etcdpilot.model.spec.containers import Engine
-    from etcdpilot.model.state.installed import InstalledMember
 
 LOGIN_SECONDS = 5.0
 

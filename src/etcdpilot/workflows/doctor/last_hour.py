@@ -1,8 +1,6 @@
 """Adds the members' recent logs to the evidence, and the elections that they show, on every
 platform that has logs."""
 
-from __future__ import annotations
-
 import asyncio
 import re
 from collections.abc import Collection, Sequence

@@ -11,6 +11,8 @@ from msgspec import Struct
 from etcdpilot.diagnosing.cluster_state import statuses_of
 from etcdpilot.libs.identifiers import as_hex
 from etcdpilot.model.reports.depth import Depth
+from etcdpilot.model.reports.evidence import ClusterEvidence
+from etcdpilot.model.state.recorded_state import RecordedState
 from etcdpilot.state.directory import StateFolder, root_without_file
 
 if TYPE_CHECKING:
@@ -18,9 +20,7 @@ if TYPE_CHECKING:
     from etcdpilot.model.etcd.comparison import Effort
     from etcdpilot.model.plans.plans import PlanningInput
     from etcdpilot.model.reports.diagnosis import Diagnosis
-    from etcdpilot.model.reports.evidence import ClusterEvidence
     from etcdpilot.model.spec.files import FileSpec
-    from etcdpilot.model.state.recorded_state import RecordedState
     from etcdpilot.observing.members.signs import Hosts
     from etcdpilot.workflows.context.cluster_context import ClusterContext
 

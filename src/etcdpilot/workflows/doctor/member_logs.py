@@ -14,11 +14,11 @@ from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import SpecError
 from etcdpilot.model.reports.logs import LogLine, MemberLog
 from etcdpilot.model.sentences import clean, listed
+from etcdpilot.model.state.installed import InstalledMember
 from etcdpilot.observing.starts.log_endings import plain_lines
 from etcdpilot.workflows.doctor.reached_members import log_of_installed
 
 if TYPE_CHECKING:
-    from etcdpilot.model.state.installed import InstalledMember
     from etcdpilot.workflows.context.cluster_context import ClusterContext
 
 OWN_FIELDS = frozenset({"level", "ts", "msg", "caller"})

@@ -11,7 +11,6 @@ import asyncio
 import re
 from collections.abc import Mapping
 from copy import replace
-from typing import TYPE_CHECKING
 
 from etcdpilot.etcd.transport.probe_deadlines import scaled
 from etcdpilot.hosts.cluster_hosts import kube_of
@@ -23,10 +22,12 @@ from etcdpilot.model.reports.evidence import (
     ClusterEvidence,
     HostEvidence,
 )
+from etcdpilot.model.spec.cluster import ClusterSpec, MemberSpec
 from etcdpilot.model.state.observation import HostObservation, ReturnedMember
 from etcdpilot.model.state.recorded_state import RecordedState
 from etcdpilot.observing.certificates.member_hosts import look_at_hosts
 from etcdpilot.observing.installed.local_consumers import with_consumers
+from etcdpilot.observing.members.signs import Hosts
 from etcdpilot.observing.pods.pod_reports import look_at_pods
 from etcdpilot.observing.recorded_state import remember
 from etcdpilot.observing.starts.logged_causes import (
@@ -48,13 +49,9 @@ from etcdpilot.workflows.change.returned_members import (
     answering_on_left_hosts,
     look_at_old_hosts,
 )
+from etcdpilot.workflows.context.cluster_context import ClusterContext
 from etcdpilot.workflows.context.machines import left_machines
 from etcdpilot.workflows.doctor.look import Look, ObservedHosts
-
-if TYPE_CHECKING:
-    from etcdpilot.model.spec.cluster import ClusterSpec, MemberSpec
-    from etcdpilot.observing.members.signs import Hosts
-    from etcdpilot.workflows.context.cluster_context import ClusterContext
 
 LOGIN_SECONDS = 5.0  # a report does not wait as long for a host as a change does
 # Lines in a member's log about others that called it. They are not the reason why it stopped.

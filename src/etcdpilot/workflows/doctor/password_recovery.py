@@ -1,7 +1,5 @@
 """`recover password`: gives root the password in the state directory."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 from etcdpilot.diagnosing.members.by_hand import OneStart, new_root_password

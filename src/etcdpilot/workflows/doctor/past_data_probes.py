@@ -20,8 +20,10 @@ from etcdpilot.hosts.data_directory.data_start import ACCEPT_START, DATA_START
 from etcdpilot.hosts.scripts.script_output import answers
 from etcdpilot.model.errors import EtcdpilotError, HostFailed
 from etcdpilot.model.knowledge import Known
+from etcdpilot.model.reports.evidence import ClusterEvidence
 from etcdpilot.model.reports.past_data_signs import DataStart, PastData
 from etcdpilot.model.spec.backups import BackupComparison
+from etcdpilot.model.state.installed import InstalledMember
 from etcdpilot.state.directory import StateFolder
 from etcdpilot.state.journal import entries
 from etcdpilot.state.last_backup import accept_marks, note_marks
@@ -31,8 +33,6 @@ from etcdpilot.workflows.doctor.look import Look, external_state
 from etcdpilot.workflows.doctor.reached_members import ReachedMember, reached_members
 
 if TYPE_CHECKING:
-    from etcdpilot.model.reports.evidence import ClusterEvidence
-    from etcdpilot.model.state.installed import InstalledMember
     from etcdpilot.workflows.context.cluster_context import ClusterContext
 
 SEARCH_SECONDS = 15.0

@@ -8,11 +8,13 @@ from typing import TYPE_CHECKING
 
 from etcdpilot.diagnosing.cluster_state import standing
 from etcdpilot.diagnosing.database.data_rules import different_data, different_revisions
+from etcdpilot.etcd.cluster_connection import ClientConfig, ClusterConnection
 from etcdpilot.model.etcd.comparison import Effort
 from etcdpilot.model.knowledge import Known, Unknown
 from etcdpilot.model.reports.evidence import (
     ClusterEvidence,
 )
+from etcdpilot.model.spec.cluster import Roster
 from etcdpilot.model.state.observation import EtcdObservation
 from etcdpilot.model.state.recorded_state import RecordedState
 from etcdpilot.model.unreachable import NoAnswer
@@ -28,8 +30,6 @@ from etcdpilot.observing.recorded_state import remember_identity
 from etcdpilot.workflows.doctor.quick_probes import with_answers
 
 if TYPE_CHECKING:
-    from etcdpilot.etcd.cluster_connection import ClientConfig, ClusterConnection
-    from etcdpilot.model.spec.cluster import Roster
     from etcdpilot.workflows.doctor.look import Look
 
 

@@ -4,8 +4,6 @@ A probe takes the evidence so far, and returns it with more. It is named as text
 loads only the probes that it runs.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable, Callable, Sequence
 from copy import replace

@@ -13,14 +13,14 @@ from etcdpilot.diagnosing.faults.start_faults import member_for
 from etcdpilot.drivers.log_readers import ContainerLog, HostLog, LogReader
 from etcdpilot.drivers.registry import driver_of
 from etcdpilot.model.knowledge import Known
+from etcdpilot.model.reports.evidence import ClusterEvidence
+from etcdpilot.model.reports.starts import MemberLocation
+from etcdpilot.model.state.installed import InstalledMember
 from etcdpilot.workflows.change.failed_starts import locate_member
 
 if TYPE_CHECKING:
     from etcdpilot.drivers.interface import Driver
     from etcdpilot.hosts.scripts.failed_start_scripts import RunScript
-    from etcdpilot.model.reports.evidence import ClusterEvidence
-    from etcdpilot.model.reports.starts import MemberLocation
-    from etcdpilot.model.state.installed import InstalledMember
     from etcdpilot.model.state.observation import HostObservation
     from etcdpilot.workflows.context.cluster_context import ClusterContext
 

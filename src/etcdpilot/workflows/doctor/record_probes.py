@@ -22,6 +22,7 @@ from etcdpilot.model.reports.depth import Depth
 from etcdpilot.model.reports.evidence import ClusterEvidence
 from etcdpilot.model.reports.past_data_signs import PastData
 from etcdpilot.model.state.operations import OperationKind
+from etcdpilot.model.state.rotation import Rotation
 from etcdpilot.observing.members.own_backups import compare_with_backups
 from etcdpilot.planning.commands.open_operations import refusal_by
 from etcdpilot.state.directory import StateFolder
@@ -33,7 +34,6 @@ from etcdpilot.workflows.change.other_identity import outdated_identity
 from etcdpilot.workflows.change.outdated_copies import HINT_SECONDS, find_outdatedness
 
 if TYPE_CHECKING:
-    from etcdpilot.model.state.rotation import Rotation
     from etcdpilot.workflows.context.cluster_context import ClusterContext
     from etcdpilot.workflows.doctor.look import Look
 

@@ -36,10 +36,12 @@ from etcdpilot.etcd.transport.probe_deadlines import scaled
 from etcdpilot.libs.identifiers import as_hex
 from etcdpilot.model.errors import EtcdpilotError, HostFailed
 from etcdpilot.model.etcd.space import MIB
-from etcdpilot.model.reports.backups import HashCheck, HashResult
+from etcdpilot.model.reports.backups import Backups, HashCheck, HashResult
 from etcdpilot.model.reports.evidence import ClusterEvidence
 from etcdpilot.model.reports.member_snapshots import Checksum, MemberSnapshots, SnapshotFolder
+from etcdpilot.model.spec.backups import LastBackup
 from etcdpilot.model.units import size
+from etcdpilot.state.directory import StateFolder
 from etcdpilot.state.records import HASHED_BACKUP
 from etcdpilot.state.store_patience import store_deadline
 from etcdpilot.workflows.context.backup_stores import missing_directories, single_store
@@ -52,9 +54,6 @@ from etcdpilot.workflows.context.member_snapshots import (
 from etcdpilot.workflows.doctor.look import Look
 
 if TYPE_CHECKING:
-    from etcdpilot.model.reports.backups import Backups
-    from etcdpilot.model.spec.backups import LastBackup
-    from etcdpilot.state.directory import StateFolder
     from etcdpilot.workflows.context.cluster_context import ClusterContext
 
 HASH_SECONDS = 3.0

@@ -30,6 +30,7 @@ from etcdpilot.model.errors import EtcdpilotError, SpecError
 from etcdpilot.model.findings import Finding, Severity
 from etcdpilot.model.sentences import listed
 from etcdpilot.model.spec.backups import interval_of
+from etcdpilot.model.spec.cluster import ClusterSpec
 from etcdpilot.model.units import roughly
 from etcdpilot.state.directory import StateFolder
 from etcdpilot.state.records import LAST_BACKUP, REHEARSAL, SCHEDULES, TIMER_RUNS, TimerRuns
@@ -46,7 +47,6 @@ from etcdpilot.workflows.context.cluster_file import read_file
 
 if TYPE_CHECKING:
     from etcdpilot.model.reports.diagnosis import Diagnosis
-    from etcdpilot.model.spec.cluster import ClusterSpec
 
 TIMER = "timer"
 

@@ -4,8 +4,6 @@ Each key has its own condition. That misses one case: a key that somebody create
 again is missing as before. So a watch runs meanwhile, and such a key is left out, or deleted again.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections import Counter, deque
 from collections.abc import AsyncIterator, Awaitable, Callable, Container, Iterator, Sequence

@@ -1,26 +1,21 @@
 """What two samples say about the time between them. Pure."""
 
-from __future__ import annotations
-
 import math
 from collections import Counter
 from collections.abc import Iterator
 from copy import replace
 from datetime import datetime
-from typing import TYPE_CHECKING
 
 from msgspec import Struct
 
 from etcdpilot.diagnosing.database.forecast import Forecast, Sizes, forecast_from
 from etcdpilot.model.knowledge import Known, Unknown
 from etcdpilot.model.reports.evidence import Histogram, MemberMetrics
+from etcdpilot.model.reports.status import MemberRow
 from etcdpilot.model.state.member_state import Standing
 from etcdpilot.model.state.membership import Quorum
 from etcdpilot.model.state.restore_record import DEFAULT_QUOTA
 from etcdpilot.workflows.live.sampler import MemberSample, PrefixWrites, TopSample
-
-if TYPE_CHECKING:
-    from etcdpilot.model.reports.status import MemberRow
 
 
 class TopRow(Struct, frozen=True):

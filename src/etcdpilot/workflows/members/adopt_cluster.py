@@ -4,8 +4,6 @@ over from that file.
 Nothing is changed on its hosts.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator, Mapping, Sequence
 from contextlib import asynccontextmanager

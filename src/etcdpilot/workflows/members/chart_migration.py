@@ -4,8 +4,6 @@ The first run records the identity of the running cluster, its root password and
 etcdpilot had built it. From then on, each run plans from these records and from what it sees.
 """
 
-from __future__ import annotations
-
 import secrets
 from collections.abc import Iterator
 from copy import replace

@@ -4,8 +4,6 @@ Data is not deleted, but renamed on the hosts. When all hosts are free, the stat
 CA keys, the journal and the backups is renamed, too.
 """
 
-from __future__ import annotations
-
 import json
 import shutil
 from collections.abc import Mapping

@@ -21,7 +21,7 @@ from etcdpilot.model.etcd.v2_api import ENABLE_V2, REMOVED, V2Content, loses_v2
 from etcdpilot.model.etcd.versions import Version
 from etcdpilot.model.inputs import EXPORT_LINE
 from etcdpilot.model.knowledge import Known
-from etcdpilot.model.plans.plans import Refusal
+from etcdpilot.model.plans.plans import Plan, Refusal
 from etcdpilot.model.reports.clearance import Clearance
 from etcdpilot.model.sentences import listed
 from etcdpilot.model.spec.cluster import Archive, ClusterSpec, Directory, Package, Wheel
@@ -38,7 +38,6 @@ from etcdpilot.workflows.context.cluster_context import ClusterContext
 
 if TYPE_CHECKING:
     from etcdpilot.etcd.client import CoreClient
-    from etcdpilot.model.plans.plans import Plan
 
 # The default of 3.6. With that of 3.5, ten times as many log entries would have to be written.
 SNAPSHOT_COUNT = ("snapshot-count", "10000")

@@ -1,7 +1,5 @@
 """Replaces the CAs of a running cluster, in stages between which the user updates the clients."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from copy import replace
 from datetime import datetime

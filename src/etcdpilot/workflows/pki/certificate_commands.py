@@ -11,11 +11,15 @@ from msgspec import Struct
 
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import LeftUnhealthy
+from etcdpilot.model.plans.plans import Plan
 from etcdpilot.model.sentences import listed
+from etcdpilot.model.spec.cluster import ClusterSpec
 from etcdpilot.model.state.generations import SettingChange
+from etcdpilot.model.state.recorded_state import IssuedClient
 from etcdpilot.model.steps.certificate_steps import IssueOperatorCertificate
 from etcdpilot.model.steps.steps import WriteFiles
 from etcdpilot.observing.clock import SystemClock
+from etcdpilot.observing.members.signs import Hosts
 from etcdpilot.observing.probes.served_certificates import ports_of_cluster
 from etcdpilot.observing.recorded_state import operator, remember
 from etcdpilot.planning.checks.certificate_needs import authority_names
@@ -32,11 +36,7 @@ from etcdpilot.workflows.context.dry_run import end_if_dry
 from etcdpilot.workflows.context.machines import machines_in
 
 if TYPE_CHECKING:
-    from etcdpilot.model.plans.plans import Plan
     from etcdpilot.model.reports.certificate_rows import CertificateReport
-    from etcdpilot.model.spec.cluster import ClusterSpec
-    from etcdpilot.model.state.recorded_state import IssuedClient
-    from etcdpilot.observing.members.signs import Hosts
     from etcdpilot.pki.client_options import ClientOptions
     from etcdpilot.workflows.change.interface import Change, ChangeOutcome, NextStage
 

@@ -8,6 +8,7 @@ from datetime import UTC, datetime
 from pathlib import Path
 from typing import TYPE_CHECKING
 
+from cryptography import x509
 from msgspec import Struct
 
 from etcdpilot.model.advice import Command, Placeholder, Remedy
@@ -44,8 +45,6 @@ from etcdpilot.workflows.context import cluster_context
 from etcdpilot.workflows.context.machines import former_machines
 
 if TYPE_CHECKING:
-    from cryptography import x509
-
     from etcdpilot.workflows.context.cluster import Cluster
 
 WAS_MISSING = "it was missing"

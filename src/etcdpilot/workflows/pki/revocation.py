@@ -1,7 +1,5 @@
 """Revokes the certificates of a client or a former member, and reports what that has achieved."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from copy import replace
 from dataclasses import dataclass, field

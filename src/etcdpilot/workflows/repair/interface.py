@@ -30,6 +30,7 @@ from etcdpilot.model.plans.plans import Plan
 from etcdpilot.model.repair_picture import Cure, Move, Picture
 from etcdpilot.model.reports.copies import DataCopy
 from etcdpilot.model.reports.diagnosis import Diagnosis
+from etcdpilot.model.state.installed import InstalledMember
 from etcdpilot.model.state.restore_record import Restore
 from etcdpilot.planning.repair.classifier import Wishes, classify
 from etcdpilot.planning.repair.member_verdicts import PlatformFacts
@@ -39,7 +40,6 @@ from etcdpilot.workflows.repair.dialog import RepairDialog
 from etcdpilot.workflows.repair.report import RepairReport
 
 if TYPE_CHECKING:
-    from etcdpilot.model.state.installed import InstalledMember
     from etcdpilot.workflows.backup.source_choice import ChosenSource
     from etcdpilot.workflows.members.adoption_options import AdoptionOptions
 

@@ -1,7 +1,5 @@
 """Tells `repair` which hosts are known to be lost, and keeps it from giving up any that answer."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterable
 from copy import replace
 

@@ -13,6 +13,7 @@ from typing import TYPE_CHECKING
 from etcdpilot.diagnosing.advice_checks import with_judged_steps
 from etcdpilot.diagnosing.cluster_state import statuses_of
 from etcdpilot.diagnosing.database.data_rules import quota_of
+from etcdpilot.etcd.cluster_connection import ClusterConnection
 from etcdpilot.model.advice import Remedy
 from etcdpilot.model.errors import EtcdpilotError
 from etcdpilot.model.etcd.answers import AlarmType, MemberStatus
@@ -38,7 +39,6 @@ from etcdpilot.workflows.repair.interface import RepairRun
 
 if TYPE_CHECKING:
     from etcdpilot.etcd.client import CoreClient
-    from etcdpilot.etcd.cluster_connection import ClusterConnection
 
 COMPACTIONS = {Compaction.OLD_HISTORY: Deed.COMPACT_OLD, Compaction.ALL_HISTORY: Deed.COMPACT_ALL}
 CONSENT = ("--delete-history",)

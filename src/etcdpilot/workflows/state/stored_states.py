@@ -1,7 +1,5 @@
 """Chooses among the copies of the state in the stores: first the history, then its newest copy."""
 
-from __future__ import annotations
-
 import asyncio
 import re
 from collections.abc import Callable, Collection, Mapping, Sequence

@@ -1,7 +1,5 @@
 """Takes the first backup in a new store, and proves that the recovery key brings it back."""
 
-from __future__ import annotations
-
 from datetime import UTC, datetime
 from pathlib import Path
 

@@ -5,8 +5,6 @@ first, and a later run takes it from its file. So the cluster file never names a
 was not handed.
 """
 
-from __future__ import annotations
-
 import os
 from collections.abc import Mapping
 from pathlib import Path

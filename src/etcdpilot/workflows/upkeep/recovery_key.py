@@ -1,7 +1,5 @@
 """Chooses the recovery key for `upkeep install`, and checks the place of its private half."""
 
-from __future__ import annotations
-
 import os
 import socket
 from collections.abc import Iterator

@@ -14,7 +14,11 @@ from etcdpilot.clusterfile import edit as edit_file
 from etcdpilot.libs.identifiers import as_hex
 from etcdpilot.model.advice import UNSELECTED, Command, Remedy, mention
 from etcdpilot.model.errors import ClusterFailed, EtcdpilotError, HostFailed, NamedRefusal, Refused
+from etcdpilot.model.plans.events import Event
+from etcdpilot.model.plans.plans import Plan
+from etcdpilot.model.reports.diagnosis import Diagnosis
 from etcdpilot.model.selection import Selection
+from etcdpilot.model.spec.cluster import ClusterSpec
 from etcdpilot.model.spec.upkeep_policy import (
     NEW_VOLUME,
     Action,
@@ -42,21 +46,22 @@ from etcdpilot.state.upkeep_notes import HISTORY, drop_proposal, save_proposal
 from etcdpilot.workflows.change import operations, planning_input
 from etcdpilot.workflows.change.applied_file import as_applied, keep_if_applied
 from etcdpilot.workflows.change.applied_retention import recorded_file
-from etcdpilot.workflows.change.interface import Change, CurrentFile, Goal, Origin
-from etcdpilot.workflows.context.cluster_context import with_retired
+from etcdpilot.workflows.change.interface import (
+    Change,
+    ChangeOutcome,
+    CurrentFile,
+    Dialog,
+    Goal,
+    Origin,
+)
+from etcdpilot.workflows.context.cluster import Cluster
+from etcdpilot.workflows.context.cluster_context import ClusterContext, with_retired
 from etcdpilot.workflows.context.machines import note_second_replacement
 from etcdpilot.workflows.members.member_edits import assume_replacement
 from etcdpilot.workflows.pki import certificate_commands
 
 if TYPE_CHECKING:
-    from etcdpilot.model.plans.events import Event
-    from etcdpilot.model.plans.plans import Plan
-    from etcdpilot.model.reports.diagnosis import Diagnosis
     from etcdpilot.model.reports.way_back import WayBack
-    from etcdpilot.model.spec.cluster import ClusterSpec
-    from etcdpilot.workflows.change.interface import ChangeOutcome, Dialog
-    from etcdpilot.workflows.context.cluster import Cluster
-    from etcdpilot.workflows.context.cluster_context import ClusterContext
 
 COMMAND = "upkeep run"
 

@@ -1,8 +1,6 @@
 """JSON as Go's `encoding/json` reads it into `interface{}`, with its error texts; and as it writes
 it."""
 
-from __future__ import annotations
-
 import json
 import math
 import re

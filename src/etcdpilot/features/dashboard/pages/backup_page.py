@@ -1,19 +1,19 @@
 """One backup: what is in it, and what has changed since."""
 
-from __future__ import annotations
-
 import asyncio
 from collections import Counter, defaultdict
 from collections.abc import Sequence
 from copy import replace
 from itertools import takewhile
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from msgspec import Struct
 
+from etcdpilot.backups.plain_snapshot import BackupInput
 from etcdpilot.backups.verification import snapshot_named
 from etcdpilot.console.recovery.store_selection import opened_snapshot
 from etcdpilot.console.text import printable
+from etcdpilot.etcd.client import CoreClient
 from etcdpilot.features.dashboard.actions import DashboardAction
 from etcdpilot.features.dashboard.charts import bar
 from etcdpilot.features.dashboard.earlier_keys import KeyScope
@@ -35,16 +35,12 @@ from etcdpilot.features.dashboard.pieces import (
 from etcdpilot.libs.prefixes import PrefixSize, PrefixTree
 from etcdpilot.libs.snapshot.key_table import key_table
 from etcdpilot.libs.snapshot.records import key_of, message_of
+from etcdpilot.libs.snapshot.values import Manifest
 from etcdpilot.libs.sorted_pages import unequal
 from etcdpilot.model.advice import Command
 from etcdpilot.model.reports.database_room import prefix_name
 from etcdpilot.model.units import size
 from etcdpilot.observing.probes.served_records import served_records
-
-if TYPE_CHECKING:
-    from etcdpilot.backups.plain_snapshot import BackupInput
-    from etcdpilot.etcd.client import CoreClient
-    from etcdpilot.libs.snapshot.values import Manifest
 
 SHOWN_KEYS, SHOWN_PREFIXES = 100, 30
 KINDS = {"deleted": "bad", "changed": "warn", "added": "note"}  # in the order of the list

@@ -7,6 +7,7 @@ from collections.abc import Sequence
 from datetime import UTC, date, datetime, timedelta
 from typing import TYPE_CHECKING
 
+from etcdpilot.backups.stream.chains import Chain
 from etcdpilot.backups.stream.recorded_moments import periods_of
 from etcdpilot.console.recovery.moment_options import periods_document
 from etcdpilot.console.results.backup_output import backups_document, troubles_of
@@ -30,6 +31,7 @@ from etcdpilot.features.dashboard.pieces import (
     when,
     whole,
 )
+from etcdpilot.libs.snapshot.values import Manifest
 from etcdpilot.model.advice import Command
 from etcdpilot.model.errors import EtcdpilotError
 from etcdpilot.model.units import plural, size
@@ -37,9 +39,7 @@ from etcdpilot.state.store_patience import store_patience
 from etcdpilot.workflows.context.recorded_changes import chains_in
 
 if TYPE_CHECKING:
-    from etcdpilot.backups.stream.chains import Chain
     from etcdpilot.features.dashboard.clusters import WatchedCluster
-    from etcdpilot.libs.snapshot.values import Manifest
 
 DAYS, SHOWN = 30, 100
 FOREIGN = "The store also has backups of another cluster with this name. They are not shown."

@@ -22,11 +22,11 @@ from etcdpilot.features.dashboard.pieces import (
     table,
 )
 from etcdpilot.model.advice import Command
+from etcdpilot.model.reports.certificate_rows import CertificateReport, CertificateRow
 from etcdpilot.model.state.rotation import RotationPhase
 
 if TYPE_CHECKING:
     from etcdpilot.features.dashboard.clusters import WatchedCluster
-    from etcdpilot.model.reports.certificate_rows import CertificateReport, CertificateRow
 
 HEAD = ("Certificate", "Where", "Purpose", "Expires", "State")
 MEANINGS = {

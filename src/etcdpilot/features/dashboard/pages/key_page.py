@@ -10,6 +10,7 @@ from msgspec import Struct
 from etcdpilot.console.results.key_value_output import read
 from etcdpilot.console.text import printable
 from etcdpilot.etcd.api.txn import Aspect, Delete, If, Put
+from etcdpilot.etcd.client import CoreClient
 from etcdpilot.features.dashboard.earlier_keys import KeyScope
 from etcdpilot.features.dashboard.html import Content, Html, joined, tag
 from etcdpilot.features.dashboard.key_values import (
@@ -47,7 +48,6 @@ from etcdpilot.model.units import size
 from etcdpilot.observing.keys.key_history import history
 
 if TYPE_CHECKING:
-    from etcdpilot.etcd.client import CoreClient
     from etcdpilot.features.dashboard.clusters import WatchedCluster
 
 MOST_VERSIONS = 30

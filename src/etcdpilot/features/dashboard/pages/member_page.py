@@ -46,12 +46,13 @@ from etcdpilot.model.errors import EtcdpilotError
 from etcdpilot.model.json_values import to_json
 from etcdpilot.model.knowledge import Known
 from etcdpilot.model.reports.logs import LogLine, MemberLog
+from etcdpilot.model.reports.status import MemberRow
 from etcdpilot.rendering.options import InitialCluster, is_bootstrap_only, member_options
 from etcdpilot.rendering.process_options import command_line_options
+from etcdpilot.workflows.doctor.member_logs import read_log
 
 if TYPE_CHECKING:
     from etcdpilot.features.dashboard.clusters import WatchedCluster
-    from etcdpilot.model.reports.status import MemberRow
 
 LINES, MOST_LINES, LOG_SECONDS = 100, 1000, 5.0
 SECRET = re.compile("password|secret|^discovery")  # a discovery URL admits members
@@ -164,8 +165,6 @@ async def log_of(visit: Visit, name: str) -> MemberLog | EtcdpilotError | None:
     lines = min(visit.number("lines") or LINES, MOST_LINES)
 
     async def find_out() -> MemberLog:
-        from etcdpilot.workflows.doctor.member_logs import read_log
-
         return await read_log(visit.cluster.connected(), name, lines=lines)
 
     return await visit.ask(("log", name, lines), find_out, kept=LOG_SECONDS)

@@ -24,13 +24,13 @@ from etcdpilot.features.dashboard.pieces import (
 )
 from etcdpilot.model.advice import Command
 from etcdpilot.model.knowledge import Known
+from etcdpilot.model.reports.status import MemberRow
+from etcdpilot.model.spec.cluster import ClusterSpec
 from etcdpilot.releases.local_binaries import has_own_directory
+from etcdpilot.workflows.live.sampler import TopSample
 
 if TYPE_CHECKING:
     from etcdpilot.features.dashboard.clusters import WatchedCluster
-    from etcdpilot.model.reports.status import MemberRow
-    from etcdpilot.model.spec.cluster import ClusterSpec
-    from etcdpilot.workflows.live.sampler import TopSample
 
 
 def members_page(visit: Visit) -> Page:

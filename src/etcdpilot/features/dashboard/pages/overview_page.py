@@ -1,12 +1,10 @@
 """Is the cluster fine, and what is to be done now?"""
 
-from __future__ import annotations
-
 import time
 from collections.abc import Sequence
 from copy import replace
 from datetime import UTC, datetime
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from etcdpilot.console.documents import status_document
 from etcdpilot.console.findings.diagnosis_json import diagnosis_document
@@ -16,7 +14,7 @@ from etcdpilot.diagnosing.members.running_change_findings import other_faults
 from etcdpilot.diagnosing.summary.five_questions import health_answers
 from etcdpilot.features.dashboard import verdict_wording
 from etcdpilot.features.dashboard.charts import HOUR, asked_period
-from etcdpilot.features.dashboard.clusters import DIAGNOSE_SECONDS
+from etcdpilot.features.dashboard.clusters import DIAGNOSE_SECONDS, WatchedCluster
 from etcdpilot.features.dashboard.fault_causes import causes_view
 from etcdpilot.features.dashboard.finding_rows import (
     evidence_view,
@@ -51,11 +49,8 @@ from etcdpilot.features.dashboard.verdict_wording import judged, key_figures, ve
 from etcdpilot.model.advice import Command, Remedy, rendered
 from etcdpilot.model.findings import HealthQuestion, Severity
 from etcdpilot.model.next_step import REPAIR, is_repairable
+from etcdpilot.model.reports.evidence import ClusterEvidence
 from etcdpilot.model.reports.health_answers import HealthAnswer, Reply
-
-if TYPE_CHECKING:
-    from etcdpilot.features.dashboard.clusters import WatchedCluster
-    from etcdpilot.model.reports.evidence import ClusterEvidence
 
 CHARTS = ("fsync", "read", "requests", "size", "cpu", "memory")
 LAST_EVENTS = 9

@@ -34,16 +34,16 @@ from etcdpilot.features.dashboard.pieces import (
 )
 from etcdpilot.features.dashboard.verdict_wording import fullness, quota_forecast, quota_of
 from etcdpilot.model.advice import Command, Remedy
+from etcdpilot.model.errors import EtcdpilotError
 from etcdpilot.model.reports.database_room import has_much_history, usage_text
 from etcdpilot.model.reports.scanned_keys import Contents
+from etcdpilot.model.reports.status import MemberRow
 from etcdpilot.model.units import size
 from etcdpilot.observing.keys.key_scan import scan
 
 if TYPE_CHECKING:
     from etcdpilot.etcd.client import CoreClient
     from etcdpilot.features.dashboard.clusters import WatchedCluster
-    from etcdpilot.model.errors import EtcdpilotError
-    from etcdpilot.model.reports.status import MemberRow
 
 CHEAP_BYTES = 32 * 2**20  # of a database whose keys are read without being asked for
 WORTH_FREEING = 2**20

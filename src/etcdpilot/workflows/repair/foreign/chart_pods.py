@@ -4,8 +4,6 @@ Their picture is complete only with the volumes. Reading them takes pods, so onl
 that.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterator, Mapping
 from contextlib import contextmanager
 from copy import replace

@@ -1,7 +1,5 @@
 """Repairs a data directory of this machine, whose member the user stops and starts."""
 
-from __future__ import annotations
-
 import asyncio
 import time
 from copy import replace
