@@ -14,7 +14,7 @@ def clean(text: str) -> str:
 
 def printable(raw: bytes) -> str:
     """Bytes as text. Escapes what is not printable, so that values cannot control the terminal."""
-    decoded = raw.decode("utf-8", errors="backslashreplace")
+    decoded = raw.decode("utf-8", "backslashreplace")
     if decoded.isprintable():
         return decoded
     return "".join(

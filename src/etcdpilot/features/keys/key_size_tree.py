@@ -9,7 +9,7 @@ from collections.abc import Iterator, Sequence
 from copy import replace
 from dataclasses import dataclass
 from heapq import merge
-from itertools import accumulate, groupby, pairwise
+from itertools import accumulate, groupby, pairwise, starmap
 from operator import itemgetter
 
 from etcdpilot.etcd.keys import prefix_end
@@ -33,10 +33,13 @@ class Leaves:
         self._sizes.extend(sizes)
         self._keys_below.extend([keys_below] * len(names))
 
+    def rows(self) -> Iterator[tuple[bytes, int, int]]:
+        """Yield each name, the number of keys below it, and their size or its own."""
+        names = map(bytes(self._names).__getitem__, starmap(slice, pairwise(self._ends)))
+        return zip(names, self._keys_below, self._sizes, strict=True)
+
     def __iter__(self) -> Iterator[tuple[bytes, Branch]]:
-        names, places = bytes(self._names), pairwise(self._ends)
-        for (start, end), size, keys in zip(places, self._sizes, self._keys_below, strict=True):
-            yield names[start:end], Branch(keys or 1, size, not keys)
+        return ((name, Branch(keys or 1, size, not keys)) for name, keys, size in self.rows())
 
 
 @dataclass(slots=True)
@@ -94,6 +97,11 @@ class Branch:
     def is_last(self) -> bool:
         """Tell whether nothing is listed below it."""
         return self._branches is None and self._leaves is None
+
+    @property
+    def only_leaves(self) -> Leaves | None:
+        """Return what is listed below it, if none of that goes deeper."""
+        return None if self._branches else self._leaves
 
     def below(self) -> Iterator[tuple[bytes, Branch]]:
         """By name. A name can be among both the branches and the leaves."""

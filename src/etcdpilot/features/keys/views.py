@@ -151,6 +151,10 @@ def cells(keys: int, amount: int) -> tuple[str, str]:
 
 
 def _rows(branch: Branch, indent: str) -> Iterator[tuple[str, tuple[str, str]]]:
+    if leaves := branch.only_leaves:  # there may be a million, so no Branch is made for each
+        for name, keys, amount in leaves.rows():
+            yield indent + printable(name), cells(keys or 1, amount)
+        return
     for name, below in branch.below():
         # A street without a crossing is one line.
         while not below.own and len(next_ones := list(islice(below.below(), 2))) == 1:

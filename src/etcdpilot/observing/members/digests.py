@@ -62,7 +62,7 @@ ANSWER_SECONDS, PATIENT_SECONDS = 2.0, 60.0  # for one call
 TABLE_SECONDS = 10.0  # for one request for users or roles, which needs the quorum
 BRIEF_SECONDS, LARGEST_FOR_BRIEF = 3.0, 256 * 2**20
 # Large values can follow small ones, and a member holds a whole page in its memory.
-KEYS_OF_A_PAGE = 1000
+KEYS_OF_A_PAGE = 5000
 COMPACTIONS = 5  # in a row, each of which takes away the revision that was just chosen
 
 READINGS = 3
@@ -283,11 +283,17 @@ class PageByPage:
             for name in list(self._clients):
                 self._give_up(name, Unknown("a member is behind the compaction of the others"))
             return
+        if not pages:
+            return
+        first = next(iter(pages.values()))
+        self._pager.turn(first)
+        self._report()
+        of_first = checksums_in(first)
         for name, page in pages.items():
-            self._hashes[name] = with_checksums(self._hashes[name], map(crc32c, records_in(page)))
-        if first := next(iter(pages.values()), None):
-            self._pager.turn(first)
-            self._report()
+            for field in ("header", "count", "more"):
+                page.ClearField(field)
+            checksums = of_first if page == first else checksums_in(page)
+            self._hashes[name] = with_checksums(self._hashes[name], checksums)
 
     async def _read_page(self) -> dict[str, pb.RangeResponse]:
         pages: dict[str, pb.RangeResponse] = {}
@@ -325,6 +331,10 @@ class PageByPage:
         left = pager.bytes_read * max(0, pager.keys_left) // max(1, pager.keys_read)
         what = "comparing the keys of the members"
         report(DownloadProgress(what, pager.bytes_read, pager.bytes_read + left))
+
+
+def checksums_in(page: pb.RangeResponse) -> array[int]:
+    return array("I", map(crc32c, records_in(page)))
 
 
 def checksum_of(kv: pb.KeyValue) -> int:
