@@ -124,23 +124,13 @@ async def test_a_scan_is_one_state_of_the_store_however_long_it_takes(client: Co
     assert {kv.value for kv in seen} == {b"old"}
 
 
-async def test_a_scan_of_large_values_holds_only_a_few_megabytes(
-    client: CoreClient, monkeypatch: pytest.MonkeyPatch
-) -> None:
+async def test_a_scan_of_large_values_holds_only_a_few_megabytes(client: CoreClient) -> None:
     value = b"y" * 500_000
     for number in range(150):
         await client.kv.put(f"wide/{number:03}", value)
-    pages: list[int] = []
-    whole = client.kv._range
-
-    async def measured(*arguments: object) -> RangeResult:
-        page = await whole(*arguments)  # type: ignore[arg-type]
-        pages.append(sum(len(kv.value) for kv in page.kvs))
-        return page
-
-    monkeypatch.setattr(client.kv, "_range", measured)
-    assert len([kv async for kv in client.kv.scan("wide/")]) == 150
-    assert max(pages[1:]) <= 4 * 1024 * 1024
+    sizes = [sum(len(kv.value) for kv in page) async for page in client.kv.pages("wide/")]
+    assert sum(sizes) == 150 * len(value)
+    assert max(sizes[1:]) <= 4 * 1024 * 1024
 
 
 async def test_a_scan_of_keys_does_not_take_the_unseen_values_for_small(client: CoreClient) -> None:

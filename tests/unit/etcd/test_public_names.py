@@ -135,7 +135,7 @@ def test_both_clients_have_the_same_methods() -> None:
     def public(kind: type) -> set[str]:
         return {name for name in dir(kind) if not name.startswith("_")}
 
-    only_asyncio = {"kv", "leases", "cluster", "auth", "maintenance", "loop", "pages"}
+    only_asyncio = {"kv", "leases", "cluster", "auth", "maintenance", "loop", "pages", "ranges"}
     assert public(etcdpilot.Client) - public(etcdpilot.SyncClient) == only_asyncio
     assert public(etcdpilot.SyncClient) <= public(etcdpilot.Client)
     client, sync = etcdpilot.Client("localhost"), etcdpilot.SyncClient("localhost")

@@ -21,7 +21,7 @@ MEMBER = SimpleNamespace(
     advertise_peer_urls=(f"http://{HOST}:2380",),
 )
 CLUSTER = SimpleNamespace(
-    members=(MEMBER,), former=(), abilities=SimpleNamespace(uses_ssh=True), machine=lambda _: MEMBER
+    machines=(MEMBER,), abilities=SimpleNamespace(uses_ssh=True), machine=lambda _: MEMBER
 )
 
 

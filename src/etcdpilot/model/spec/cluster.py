@@ -34,7 +34,6 @@ from etcdpilot.model.spec.issuers import Issuer
 from etcdpilot.model.spec.logins import HostKeys as HostKeys
 from etcdpilot.model.spec.logins import Ssh as Ssh
 from etcdpilot.model.spec.managers import PLAIN, AdoptedKubeadm, Manager
-from etcdpilot.model.spec.users import AuthSpec, UserSpec, operator_user
 
 if TYPE_CHECKING:
     from etcdpilot.model.spec.backups import BackupSpec
@@ -42,6 +41,7 @@ if TYPE_CHECKING:
     from etcdpilot.model.spec.pods import PodsSpec
     from etcdpilot.model.spec.shared_state_settings import SharedStateSpec
     from etcdpilot.model.spec.upkeep_policy import UpkeepPolicy
+    from etcdpilot.model.spec.users import AuthSpec, UserSpec
 
 USUAL_NAME = "prod"  # of a cluster on hosts, if the user chooses none
 
@@ -419,6 +419,8 @@ class ClusterSpec:
     @property
     def users(self) -> tuple[UserSpec, ...]:
         """Return root, as which etcdpilot logs in, and then the users of `auth`."""
+        from etcdpilot.model.spec.users import operator_user
+
         return (operator_user(self.encrypted), *(self.auth.users if self.auth else ()))
 
     @property

@@ -50,7 +50,7 @@ async def wait_for_unstarted(volume):
     learner = Mock(id=7, is_learner=True)
     learner.name = ""
     context = MagicMock(volumes={"m": volume}, added={"m": Mock(member=learner)}, clock=AsyncMock())
-    context.connection.client().at().cluster.list = AsyncMock(return_value=Mock(members=[learner]))
+    context.connection.client_of().cluster.list = AsyncMock(return_value=Mock(members=[learner]))
     await VolumeRejoin(AwaitVote("m", ("other",)), context).carry_out()
 
 
