@@ -255,6 +255,22 @@ async def test_a_cancelled_call_leaves_the_client_usable(
         assert (await client.at(url).maintenance.status()).version
 
 
+@newest_release
+async def test_writes_that_fill_the_socket_outlast_a_stall_of_the_member(
+    cluster: RawCluster, client: CoreClient
+) -> None:
+    member = cluster.members["b"]
+    alone = client.at(member.client_url)
+    await alone.kv.get("a")
+    member.pause()
+    try:
+        writes = asyncio.gather(*(alone.kv.put(x, bytes(500_000), timeout=60) for x in "abcdefgh"))
+        await asyncio.sleep(4)
+    finally:
+        member.go_on()
+    assert len({each.header.revision for each in await writes}) == 8
+
+
 async def test_grpc_has_reported_everything_when_a_client_is_closed(cluster: RawCluster) -> None:
     """Anything that gRPC reports later would appear as an error in the next event loop of the
     program."""

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+from itertools import batched
 from typing import Any
 
 import pytest
@@ -128,7 +129,8 @@ async def test_a_watch_continues_after_its_reader_had_a_timeout(client: Client) 
 
 async def test_a_slow_reader_gets_everything(client: Client) -> None:
     async with client.watch("slow/", prefix=True) as events:
-        await asyncio.gather(*(client.kv.put(f"slow/{number}", "x") for number in range(2000)))
+        for numbers in batched(range(2000), 100, strict=True):
+            await asyncio.gather(*(client.kv.put(f"slow/{x}", "x", timeout=60) for x in numbers))
         got = await take(events, 2000)
     assert len({event.kv.key for event in got}) == 2000
     assert [event.revision for event in got] == sorted(event.revision for event in got)
