@@ -31,7 +31,7 @@ from etcdpilot.model.steps.space_steps import (
 )
 from etcdpilot.model.units import size
 from etcdpilot.observing.clock import until
-from etcdpilot.observing.keys.key_scan import look_at_contents
+from etcdpilot.observing.keys.key_scan import KeyScan, look_at_contents
 from etcdpilot.observing.members.member_pages import quota_in_metrics
 from etcdpilot.observing.members.member_status import ask
 
@@ -199,7 +199,7 @@ async def explain_fullest(
     if not full:
         return None
     name, status = max(full, key=lambda each: each[1].db_size / (each[1].db_size_quota or 1))
-    contents = await look_at_contents(connection.client(), only_sizes=True)
+    contents = await look_at_contents(connection.client(), KeyScan(only_sizes=True))
     whole, quota = status.db_size, status.db_size_quota or 0
     if isinstance(contents, Known):
         usage = usage_text(contents.value, whole)

@@ -48,7 +48,7 @@ class LeaseLine(Struct, frozen=True):
     granted_ttl: int
 
 
-class Pair(Struct, frozen=True):
+class Pair(Struct, frozen=True, gc=False):
     """`lease` is that of the exported cluster; 0 without one."""
 
     key: bytes
@@ -73,7 +73,7 @@ Line = Head | LeaseLine | Pair | V2Directory | V2Logins | End
 ExportPart = Line | tuple[KeyValue, ...]  # keys are written a page at a time
 
 
-class TextPair(Struct, forbid_unknown_fields=True):
+class TextPair(Struct, forbid_unknown_fields=True, gc=False):
     """Is the usual line, which msgspec reads and checks faster than `_line`."""
 
     key: Annotated[str, Meta(min_length=1)]
@@ -117,16 +117,18 @@ def _lease_field(lease: int) -> str:
     return f'"lease": "{lease & (1 << 64) - 1:x}"'
 
 
+def usual_pairs(texts: Iterable[str]) -> list[Line]:
+    """Read these lines quickly if all are keys of text without a lease. Otherwise return none."""
+    try:
+        return [Pair(x.key.encode(), x.value.encode()) for x in map(TEXT_PAIRS.decode, texts)]
+    except ValueError, RecursionError:
+        return []
+
+
 def read_line(text: str, number: int, source: str) -> Line:
     """SpecError that names the line where it is none of an export's."""
-    try:
-        pair = TEXT_PAIRS.decode(text)
-        return Pair(pair.key.encode(), pair.value.encode())
-    except ValueError, RecursionError:
-        return _unusual_line(text, number, source)
-
-
-def _unusual_line(text: str, number: int, source: str) -> Line:
+    if usual := usual_pairs((text,)):
+        return usual[0]
     try:
         fields = json.loads(text)
         if not isinstance(fields, dict):

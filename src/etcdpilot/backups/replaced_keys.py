@@ -11,7 +11,7 @@ import hashlib
 import json
 import tempfile
 from base64 import b64decode, b64encode
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from datetime import datetime
 from functools import partial
@@ -54,7 +54,15 @@ class ReplacedKeysWriter:
             row += b', "value": "%s", "lease": %d' % (b64encode(stored.value), stored.lease)
         if successor:
             row += b', "successor": "%s"' % successor.encode()
-        self._write(self._separator + row + b"}")
+        self._add_rows(row + b"}")
+
+    def add_missing(self, keys: Sequence[bytes]) -> None:
+        """Add keys that do not exist. That is much faster than one by one."""
+        if keys:
+            self._add_rows(b'{"key": "%s"}' % b'"}, {"key": "'.join(map(b64encode, keys)))
+
+    def _add_rows(self, rows: bytes) -> None:
+        self._write(self._separator + rows)
         self._separator = b", "
 
     def _write(self, text: bytes) -> None:

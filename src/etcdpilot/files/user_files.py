@@ -108,11 +108,21 @@ def read_text(source: Source, kind: InputKind = CLUSTER_FILE) -> str:
 
 
 def read_lines(file: BinaryIO, source: Source, kind: InputKind) -> Iterator[tuple[int, str]]:
-    """The lines of a file of any size, numbered from 1. `kind` limits each line. Files that were
-    joined may have a byte-order mark each. If UTF-8 was cut off in the middle of a character, the
-    last line ends before that character."""
+    """The lines of `read_line_blocks`, each with its number."""
+    for first, lines in read_line_blocks(file, source, kind):
+        yield from enumerate(lines, first)
+
+
+def read_line_blocks(
+    file: BinaryIO, source: Source, kind: InputKind
+) -> Iterator[tuple[int, list[str]]]:
+    """The lines of a file of any size in blocks, each with the number of its first line.
+
+    `kind` limits each line. Files that were joined may have a byte-order mark each. If UTF-8 was
+    cut off in the middle of a character, the last line ends before that character.
+    """
     name, head = name_of(source), file.read(HEAD)
-    number = 0
+    number = 1
     try:
         encoding = encoding_of(head)[1]
         decoder = codecs.getincrementaldecoder(encoding)("surrogateescape")
@@ -121,19 +131,19 @@ def read_lines(file: BinaryIO, source: Source, kind: InputKind) -> Iterator[tupl
         size = 0
         for piece in chain((head,), iter(partial(read_some, file), b""), (b"",)):
             is_final = not piece and encoding != "utf-8"
-            *ended, rest = text.decode(piece, final=is_final).split("\n")
-            for line in ended:
-                number += 1
-                yield number, _checked("".join((*begun, line)) if begun else line, number)
-                begun, size = [], 0
+            ended, line_end, rest = text.decode(piece, final=is_final).rpartition("\n")
+            if line_end:
+                lines = _checked_lines("".join((*begun, ended)), number)
+                yield number, lines
+                begun, size, number = [], 0, number + len(lines)
             begun.append(rest)
             size += len(rest)
             if size > kind.largest:
-                raise InputTooLarge(f"Line {number + 1} of {source}", kind)
+                raise InputTooLarge(f"Line {number} of {source}", kind)
         if size:
-            yield number + 1, _checked("".join(begun), number + 1)
+            yield number, _checked_lines("".join(begun), number)
     except UnicodeDecodeError as error:
-        raise NotATextFile(name, wrongly_encoded(number + 1, error.encoding)) from None
+        raise NotATextFile(name, wrongly_encoded(number, error.encoding)) from None
     except NotText as error:
         raise NotATextFile(name, error) from None
 
@@ -143,12 +153,12 @@ def read_some(file: BinaryIO) -> bytes:
     return cast(io.BufferedReader, file).read1(PIECE)
 
 
-def _checked(line: str, number: int) -> str:
-    if "\0" in line:
+def _checked_lines(text: str, first: int) -> list[str]:
+    if "\0" in text:
         raise binary()
-    if not line.isascii() and re.search("[\ud800-\udfff]", line):
-        raise wrongly_encoded(number)
-    return line.removeprefix("\ufeff") + "\n"
+    if not text.isascii() and (wrong := re.search("[\ud800-\udfff]", text)):
+        raise wrongly_encoded(first + text.count("\n", 0, wrong.start()))
+    return [line.removeprefix("\ufeff") + "\n" for line in text.split("\n")]
 
 
 def as_text(saved: bytes, name: str) -> str:

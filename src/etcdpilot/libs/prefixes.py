@@ -9,7 +9,7 @@ from dataclasses import dataclass, field
 
 from msgspec import Struct
 
-PART = re.compile(rb"/?[^/:]*[/:]")
+PART = re.compile(rb"/?[^/:]*+[/:]")
 DEEPEST = 12
 # Shares of all bytes. A smaller prefix is part of its parent, which limits the memory.
 SMALLEST = 0.001

@@ -127,7 +127,7 @@ async def test_a_scan_continues_after_a_compaction(etcd):
     await client.kv.txn(then=[Put(f"/a/{n:03}", "") for n in range(100)])
     keys = []
     async for page in all_pages(client):
-        keys += [kv.key for kv in page]
+        keys += [kv.key for kv in page.kvs]
         await client.kv.compact((await client.kv.put("/", "")).header.revision)
     assert keys == [b"/a/%03d" % n for n in range(100)]
 

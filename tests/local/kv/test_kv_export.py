@@ -37,11 +37,8 @@ def pairs(count: int, largest: int = 60) -> list[Pair]:
     return [Pair(key, value) for key, value in sorted(made.items())]
 
 
-async def lines(given: list[Pair]) -> AsyncIterator[Line]:
-    yield Head(b"/e/", 1, len(given))
-    for pair in given:
-        yield pair
-    yield End(len(given))
+async def lines(given: list[Pair]) -> AsyncIterator[list[Line]]:
+    yield [Head(b"/e/", 1, len(given)), *given, End(len(given))]
 
 
 def imported(cluster: LocalCluster, given: list[Pair], **how: Any) -> Imported:
@@ -325,13 +322,11 @@ def test_an_import_grants_a_lease_again_that_ended_before_its_last_key(
     etcd_cluster: LocalCluster,
 ) -> None:
     async def import_slowly(client: CoreClient) -> int:
-        async def slow_lines() -> AsyncIterator[Line]:
-            yield Head(b"/e/", 1, 1)
-            yield LeaseLine(77, 600)
+        async def slow_lines() -> AsyncIterator[list[Line]]:
+            yield [Head(b"/e/", 1, 1), LeaseLine(77, 600)]
             for lease in await client.leases.list():
                 await client.leases.revoke(lease)
-            yield Pair(b"/e/a", b"1", 77)
-            yield End(1)
+            yield [Pair(b"/e/a", b"1", 77), End(1)]
 
         await KeyImport(client, with_leases=True).run(slow_lines())
         found = await client.kv.get("/e/a")

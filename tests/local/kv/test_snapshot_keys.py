@@ -21,6 +21,7 @@ from etcdpilot.libs.snapshot.bbolt import Corrupt
 from etcdpilot.libs.snapshot.records import key_of
 from etcdpilot.model.etcd.comparison import Effort
 from etcdpilot.model.reports.progress import listener
+from etcdpilot.observing.keys.key_scan import KeyScan, scan
 from etcdpilot.observing.members import digests
 from etcdpilot.observing.members.digests import checksum_of
 from etcdpilot.observing.probes import snapshot_keys
@@ -199,3 +200,24 @@ async def test_a_comparison_reads_large_values_after_small_ones_in_small_pages(e
     await digests.PageByPage(members, 60).digests(math.inf)
     assert sizes[-1] > 70 * 50_000
     assert max(after - before for before, after in pairwise(sizes)) < 500_000
+
+
+@pytest.mark.parametrize("pages", [0, 3, math.inf])
+async def test_a_scan_reads_only_what_a_comparison_has_not_given_it(etcd, monkeypatch, pages):
+    monkeypatch.setattr(range_pages, "PAGE_BYTES", 50_000)
+    alone, seen, offered = await scan(etcd, only_sizes=False), [], []
+    shared = KeyScan(only_sizes=False, visit=lambda kv, _: seen.append(kv.key))
+
+    async def offer(*page):
+        offered.append(page)
+        if len(offered) <= pages:
+            await shared.offer(*page)
+
+    member = digests.AnsweringMember(etcd, await etcd.maintenance.status(), offer=offer)
+    for _ in range(2):  # as when the members are asked again
+        await digests.PageByPage(dict.fromkeys("ab", member), 60).digests(math.inf)
+    keys = [kv.key async for kv in etcd.kv.scan("", keys_only=True)]
+    given = sum(len(page[-1].kvs) for page in offered[: min(pages, len(offered) // 2)])
+    assert len(offered) > 8 and seen == keys[:given]
+    assert await shared.finish(etcd) == alone
+    assert seen == keys

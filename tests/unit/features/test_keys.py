@@ -67,15 +67,14 @@ async def test_an_import_does_not_count_lost_leases_of_keys_that_it_leaves_uncha
         kvs = (there,) if operation.key == b"/old" else ()
         return RangeResult(Header(1, 1, 5, 2), kvs, len(kvs), more=False)
 
-    async def lines() -> AsyncIterator[Line]:
-        for line in (
+    async def lines() -> AsyncIterator[list[Line]]:
+        yield [
             Head(b"/", 5, 2),
             LeaseLine(77, 60),
             Pair(b"/new", b"v", 77),
             Pair(b"/old", b"v", 77),
             End(2),
-        ):
-            yield line
+        ]
 
     client: Any = SimpleNamespace(kv=Keys())
     done = await KeyImport(client, only_missing=True).run(lines())

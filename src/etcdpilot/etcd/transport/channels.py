@@ -26,7 +26,7 @@ SETTINGS: tuple[tuple[str, int], ...] = (
     ("grpc.keepalive_time_ms", 8_000),
     ("grpc.http2.ping_timeout_ms", 3_000),
     # The kernel also ends the connection if sent bytes wait this long, as in a burst of writes to a
-    # member that stalls. All of them are then of unknown outcome, so this outlasts the usual timeout.
+    # member that stalls. Their outcome is then unknown, so this outlasts the usual timeout.
     ("grpc.keepalive_timeout_ms", 6_000),
     ("grpc.http2.max_pings_without_data", 0),
     # By default, gRPC waits up to two minutes before it connects to a failed member again.

@@ -7,19 +7,18 @@ from collections import deque
 from collections.abc import AsyncIterator, Iterable, Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass, field
-from itertools import islice
+from itertools import chain
 from pathlib import Path
 from typing import BinaryIO
 
-from etcdpilot.backups.export_lines import End, Head, Line, Pair, read_line
+from etcdpilot.backups.export_lines import End, Head, Line, Pair, read_line, usual_pairs
 from etcdpilot.files.atomic_writes import writing
-from etcdpilot.files.user_files import opened, read_lines
+from etcdpilot.files.user_files import opened, read_line_blocks, read_lines
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import SpecError
 from etcdpilot.model.inputs import EXPORT_LINE
 from etcdpilot.model.units import plural
 
-AT_ONCE = 256
 COMPARED_AT_ONCE = 32  # keys, of up to megabytes each
 NOT_IMPORTED = "No key was imported."
 
@@ -33,14 +32,15 @@ class Exports:
     cut: SpecError | None = None  # of a broken line, which is an error unless it is the last
     _keys: int | None = None  # of the present one; None after its end
 
-    def note(self, number: int, line: Line) -> None:
+    def note(self, number: int, line: Line, times: int = 1) -> None:
+        """Count a line, or a key that stands for so many."""
         if isinstance(line, Head) and self._keys is not None:
             self._lacks(f"its last line is missing before line {number}")
         if isinstance(line, Head) or self._keys is None:
             self.starts.append(number)
             self._keys = 0
         if isinstance(line, Pair):
-            self._keys += 1
+            self._keys += times
         elif isinstance(line, End):
             if line.keys != self._keys:
                 self._lacks(f"its last line says {line.keys}")
@@ -81,26 +81,19 @@ class ExportFile:
     source: str
     start: int
 
-    async def lines(self, exports: Exports) -> AsyncIterator[Line]:
-        """Yield all lines, and note them in `exports`. SpecError for a line that is none."""
-        self.file.seek(self.start)
-        numbered = read_lines(self.file, self.source, EXPORT_LINE)
-        # In a thread: a slow disk shall not hold up the requests that are on their way.
-        while part := await asyncio.to_thread(lambda: list(islice(numbered, AT_ONCE))):
-            for line in _parsed(part, self.source, exports):
-                yield line
-        exports.end()
-
-    async def checked_lines(self, on_purpose: Command | None) -> AsyncIterator[Line]:
-        """Yield all lines, and then raise SpecError if an export is incomplete.
+    async def checked_lines(self, on_purpose: Command | None) -> AsyncIterator[list[Line]]:
+        """Yield all lines in blocks, and then raise SpecError if an export is incomplete.
 
         The error advises `on_purpose`, the command that imports it all the same. Without one, only
         an incomplete export that has no key is an error.
         """
         exports, has_keys = Exports(), False
-        async for line in self.lines(exports):
-            has_keys = has_keys or isinstance(line, Pair)
-            yield line
+        self.file.seek(self.start)
+        blocks = _parsed(self.file, self.source, exports)
+        # In a thread: a slow disk shall not hold up the requests that are on their way.
+        while (lines := await asyncio.to_thread(next, blocks, None)) is not None:
+            has_keys = has_keys or any(isinstance(line, Pair) for line in lines)
+            yield lines
         if exports.gap and not has_keys:
             export = Command("kv export PREFIX > FILE")
             raise SpecError(exports.gap, remedy=Remedy(f"{NOT_IMPORTED} To export keys:", export))
@@ -116,8 +109,19 @@ def export_file(source: str) -> Iterator[ExportFile]:
         yield ExportFile(file, source, file.tell())
 
 
-def _parsed(numbered: Iterable[tuple[int, str]], source: str, exports: Exports) -> Iterator[Line]:
-    for number, text in numbered:
+def _parsed(file: BinaryIO, source: str, exports: Exports) -> Iterator[list[Line]]:
+    """Yield all lines in blocks, and note them in `exports`. SpecError for a line that is none."""
+    for first, texts in read_line_blocks(file, source, EXPORT_LINE):
+        if exports.cut is None and (pairs := usual_pairs(texts)):
+            exports.note(first, pairs[0], len(pairs))
+            yield pairs
+        else:
+            yield list(_one_by_one(enumerate(texts, first), source, exports))
+    exports.end()
+
+
+def _one_by_one(texts: Iterable[tuple[int, str]], source: str, exports: Exports) -> Iterator[Line]:
+    for number, text in texts:
         if not text.strip():
             continue
         if exports.cut is not None:
@@ -133,17 +137,11 @@ def _parsed(numbered: Iterable[tuple[int, str]], source: str, exports: Exports) 
         yield line
 
 
-def _survey(file: BinaryIO, source: str) -> Exports:
-    exports = Exports()
-    deque(_parsed(read_lines(file, source, EXPORT_LINE), source, exports), maxlen=0)
-    exports.end()
-    return exports
-
-
 def _require_one_export(file: BinaryIO, source: str) -> None:
     """Keys are compared without their prefix, of which joined exports have several. Keys that were
     cut off would be reported as differences."""
-    exports = _survey(file, source)
+    exports = Exports()
+    deque(_parsed(file, source, exports), maxlen=0)
     if len(exports.starts) > 1:
         raise SpecError(
             f"{source} contains more than one export: the second begins in line {exports.starts[1]}.",
@@ -173,7 +171,7 @@ async def pairs_of(source: str) -> AsyncIterator[list[tuple[bytes, bytes]]]:
         start = file.tell()
         _require_one_export(file, source)
         file.seek(start)
-        for line in _parsed(read_lines(file, source, EXPORT_LINE), source, Exports()):
+        for line in chain.from_iterable(_parsed(file, source, Exports())):
             if isinstance(line, Head):
                 prefix = line.prefix
             elif isinstance(line, Pair):

@@ -87,8 +87,8 @@ async def count_keys(file: ExportFile, on_purpose: Command | None) -> int:
     from etcdpilot.backups.export_lines import Pair
 
     count = 0
-    async for line in file.checked_lines(on_purpose):
-        count += isinstance(line, Pair)
+    async for lines in file.checked_lines(on_purpose):
+        count += sum(isinstance(line, Pair) for line in lines)
     return count
 
 
@@ -143,10 +143,10 @@ async def check_and_save(
     """
     from etcdpilot.backups.replaced_keys import collecting_replaced
     from etcdpilot.features.keys.undo_copies import report_unsaved, save_replaced
-    from etcdpilot.workflows.keys.writes import ImportSurvey
+    from etcdpilot.workflows.keys.import_survey import ImportSurvey
 
     with collecting_replaced() as replaced:
-        survey = ImportSurvey(work, replaced.add)
+        survey = ImportSurvey(work, replaced)
         await survey.run(file.checked_lines(on_purpose))
         if survey.prefix is None:
             return None, None

@@ -13,6 +13,7 @@ from itertools import accumulate, groupby, pairwise, starmap
 from operator import itemgetter
 
 from etcdpilot.etcd.keys import prefix_end
+from etcdpilot.model.sentences import printable
 
 PART = re.compile(rb"/[^/]*|[^/]+")
 
@@ -33,13 +34,19 @@ class Leaves:
         self._sizes.extend(sizes)
         self._keys_below.extend([keys_below] * len(names))
 
-    def rows(self) -> Iterator[tuple[bytes, int, int]]:
-        """Yield each name, the number of keys below it, and their size or its own."""
-        names = map(bytes(self._names).__getitem__, starmap(slice, pairwise(self._ends)))
-        return zip(names, self._keys_below, self._sizes, strict=True)
+    def _names_in[Text: (str, bytes)](self, joined: Text) -> Iterator[Text]:
+        return map(joined.__getitem__, starmap(slice, pairwise(self._ends)))
+
+    def printable_columns(self) -> tuple[Iterator[str], Sequence[int], Sequence[int]]:
+        """Return the names as text, the number of keys below each, and their size or its own."""
+        joined = bytes(self._names)
+        if joined.isascii() and (text := joined.decode()).isprintable():
+            return self._names_in(text), self._keys_below, self._sizes
+        return map(printable, self._names_in(joined)), self._keys_below, self._sizes
 
     def __iter__(self) -> Iterator[tuple[bytes, Branch]]:
-        return ((name, Branch(keys or 1, size, not keys)) for name, keys, size in self.rows())
+        rows = zip(self._names_in(bytes(self._names)), self._keys_below, self._sizes, strict=True)
+        return ((name, Branch(keys or 1, size, not keys)) for name, keys, size in rows)
 
 
 @dataclass(slots=True)

@@ -70,7 +70,7 @@ async def import_to_v2(
     where: KeyCluster, file: ExportFile, on_purpose: Command | None, *, only_missing: bool
 ) -> Imported:
     """The whole export is checked before the first key is written. It can be repeated."""
-    lines = [line async for line in file.checked_lines(on_purpose)]
+    lines = [line async for block in file.checked_lines(on_purpose) for line in block]
     try:
         nodes = list(nodes_of(lines))
     except UnicodeDecodeError:

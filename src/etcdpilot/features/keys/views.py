@@ -124,7 +124,7 @@ def tree_blocks(root: Branch, name: bytes) -> Iterator[str]:
     The widths are known only after the last row. Until then the paths of a block wait as one text,
     because a million rows need much memory.
     """
-    head = printable(name) or "(all)", cells(root.keys, root.size)
+    head = printable(name) or "(all)", (plural(root.keys, "key"), size(root.size))
     blocks, lengths, all_cells = [], set[int](), set[tuple[str, str]]()
     for block in batched(chain([head], _rows(root, "  ")), BLOCK_ROWS, strict=False):
         paths, numbers = zip(*block, strict=True)
@@ -136,24 +136,26 @@ def tree_blocks(root: Branch, name: bytes) -> Iterator[str]:
     width = max((length for length in lengths if length <= room), default=0)
     ends = {each: f"  {each[0]:>{of_keys}}  {each[1]:>{of_amount}}" for each in all_cells}
     for text, numbers in blocks:
-        lines = []
-        for path, each in zip(text.split("\n"), numbers, strict=True):
-            if len(path) > width:  # one long key must not widen all rows
-                lines.append(path)
-                path = ""
-            lines.append(path.ljust(width) + ends[each])
-        yield "\n".join(lines)
+        # One long key must not widen all rows, so its numbers go to the next line.
+        yield "\n".join(
+            [
+                (path.ljust(width) if len(path) <= width else f"{path}\n{'':{width}}") + ends[each]
+                for path, each in zip(text.split("\n"), numbers, strict=True)
+            ]
+        )
 
 
 @lru_cache(4096)
 def cells(keys: int, amount: int) -> tuple[str, str]:
-    return plural(keys, "key"), size(amount)
+    """Word the numbers of a row. A key has no `keys` below it, and counts as one."""
+    return plural(keys or 1, "key"), size(amount)
 
 
 def _rows(branch: Branch, indent: str) -> Iterator[tuple[str, tuple[str, str]]]:
     if leaves := branch.only_leaves:  # there may be a million, so no Branch is made for each
-        for name, keys, amount in leaves.rows():
-            yield indent + printable(name), cells(keys or 1, amount)
+        names, keys, amounts = leaves.printable_columns()
+        numbers = map(cells, keys, amounts, strict=True)
+        yield from zip(map(indent.__add__, names), numbers, strict=True)
         return
     for name, below in branch.below():
         # A street without a crossing is one line.

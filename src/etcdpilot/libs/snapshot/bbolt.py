@@ -118,6 +118,16 @@ class Leaf:
     def key_sizes(self) -> array[int]:
         return self._words[2::4]
 
+    @property
+    def value_sizes(self) -> array[int]:
+        return self._words[3::4]
+
+    def value_starts(self) -> list[int]:
+        """Where in `data` each value begins."""
+        elements = range(self._base, self._base + 16 * self.count, 16)
+        rows = zip(elements, self._words[1::4], self.key_sizes, strict=True)
+        return [element + position + key_size for element, position, key_size in rows]
+
     def packed(self) -> bytes:
         """Every key and value in order as one run of bytes.
 

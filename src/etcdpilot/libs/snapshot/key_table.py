@@ -5,13 +5,14 @@ in the snapshot, and are read when it is their turn. So no value reaches those f
 """
 
 import asyncio
-from collections.abc import AsyncIterator, Callable, Iterator
-from heapq import merge
-from itertools import batched, chain
+from bisect import bisect_right
+from collections.abc import AsyncIterator, Callable, Iterable, Iterator
+from itertools import batched, chain, islice
+from operator import itemgetter
 
-from etcdpilot.libs.snapshot.bbolt import BoltFile
+from etcdpilot.libs.snapshot.bbolt import BoltFile, Leaf
 from etcdpilot.libs.snapshot.mvcc import key_leaves, read_revisions
-from etcdpilot.libs.snapshot.records import TOMBSTONE_SIZE, key_of, name_after
+from etcdpilot.libs.snapshot.records import TOMBSTONE_SIZE, keys_in, name_after
 from etcdpilot.libs.spooled_list import SpooledList
 
 PAGE_RECORDS, PAGE_BYTES = 5000, 2 << 20
@@ -19,8 +20,10 @@ RUN_BYTES, ROW_BYTES = 40 << 20, 200  # of memory for a run, and for each row be
 BLOCK_ROWS = 500
 
 type Place = tuple[int, int]  # the size of a record, and its offset in the file
-type Row = tuple[bytes, int, int, int]  # a key, minus the number of its run, and its place
+type Block = tuple[tuple[bytes, ...], tuple[Place, ...]]  # sorted keys, and their places
 type NoteProgress = Callable[[int, int], None]  # gets the records that were read, and their bytes
+
+NO_ROWS: Block = (), ()
 
 
 class KeyTable:
@@ -56,7 +59,7 @@ async def key_table(
     """
     if at is not None:
         read_revisions(database).require(at)
-    runs: list[Iterator[Row]] = []
+    runs: list[Iterator[Block]] = []
     newest: dict[bytes, Place] = {}
     held = 0
     for places, records, size in _pieces(database, prefix, at):
@@ -65,13 +68,13 @@ async def key_table(
         if places:
             held += (len(newest) - before) * (ROW_BYTES + sum(map(len, places)) // len(places))
         if held > RUN_BYTES:
-            runs.append(_spooled(_sorted_rows(newest, len(runs))))
+            runs.append(_spooled(_sorted_blocks(newest)))
             newest, held = {}, 0
         note(records, size)
         await asyncio.sleep(0)
 
     table = KeyTable(database)
-    for page in _live_pages(merge(*runs, _sorted_rows(newest, len(runs)))):
+    for page in _live_pages(chain.from_iterable(_merged([*runs, _sorted_blocks(newest)]))):
         table.add(page)
         await asyncio.sleep(0)
     return table
@@ -88,42 +91,63 @@ def _pieces(
     records = size = 0
     too_new = b"" if at is None else name_after(at)
     for leaf in key_leaves(database):
-        data, offset = leaf.data, leaf.offset
-        for start, middle, end in leaf.places():
-            if too_new and data[start:middle] >= too_new:
-                yield places, records, size
-                return
-            if (key := key_of(data[middle:end])).startswith(prefix):
-                length = 0 if middle - start == TOMBSTONE_SIZE else end - middle
-                places[key] = length, offset + middle
-        records, size = records + leaf.count, size + len(data)
+        rows = _keys_and_places(leaf)
+        is_last = bool(too_new and leaf.count) and leaf.last_key() >= too_new
+        if is_last:
+            rows = islice(rows, sum(name < too_new for name, _ in leaf.items()))
+        places.update((row for row in rows if row[0].startswith(prefix)) if prefix else rows)
+        records, size = records + leaf.count, size + len(leaf.data)
+        if is_last:
+            break
         if size > PAGE_BYTES:
             yield places, records, size
             places, records, size = {}, 0, 0
     yield places, records, size
 
 
-def _sorted_rows(places: dict[bytes, Place], run: int) -> Iterator[Row]:
-    return ((key, -run, *places[key]) for key in sorted(places))
+def _keys_and_places(leaf: Leaf) -> Iterator[tuple[bytes, Place]]:
+    starts, sizes, name_sizes = leaf.value_starts(), leaf.value_sizes, leaf.key_sizes
+    if TOMBSTONE_SIZE in name_sizes:
+        for number, name_size in enumerate(name_sizes):
+            if name_size == TOMBSTONE_SIZE:
+                sizes[number] = 0
+    offset = leaf.offset
+    places = [(size, offset + start) for size, start in zip(sizes, starts, strict=True)]
+    return zip(keys_in(leaf, starts), places, strict=True)
 
 
-def _spooled(rows: Iterator[Row]) -> Iterator[Row]:
-    blocks = SpooledList(tuple[Row, ...])
-    blocks.extend(batched(rows, BLOCK_ROWS, strict=False))
-    return chain.from_iterable(blocks)
+def _sorted_blocks(places: dict[bytes, Place]) -> Iterator[Block]:
+    for keys in batched(sorted(places), BLOCK_ROWS, strict=False):
+        yield keys, tuple(map(places.__getitem__, keys))
 
 
-def _live_pages(rows: Iterator[Row]) -> Iterator[list[Place]]:
-    """Take the first row of each key, which is its newest, unless that is a deletion."""
+def _spooled(blocks: Iterator[Block]) -> Iterator[Block]:
+    spool: SpooledList[Block] = SpooledList(tuple[tuple[bytes, ...], tuple[Place, ...]])
+    spool.extend(blocks)
+    return iter(spool)
+
+
+def _merged(runs: list[Iterator[Block]]) -> Iterator[Iterator[Place]]:
+    """Yield the places in the order of their keys. Of equal keys, that of the later run counts."""
+    blocks = [next(run, NO_ROWS) for run in runs]
+    while ends := [keys[-1] for keys, _ in blocks if keys]:
+        last, newest = min(ends), dict[bytes, Place]()
+        for number, (keys, places) in enumerate(blocks):
+            taken = bisect_right(keys, last)
+            newest.update(zip(keys[:taken], places[:taken], strict=True))
+            rest = keys[taken:], places[taken:]
+            blocks[number] = rest if taken < len(keys) else next(runs[number], NO_ROWS)
+        newest.pop(b"", None)  # a restore that raises the revision leaves it; no client can read it
+        yield map(newest.__getitem__, sorted(newest))
+
+
+def _live_pages(places: Iterable[Place]) -> Iterator[list[Place]]:
     page: list[Place] = []
     page_size = 0
-    previous = b""  # a restore that raises the revision leaves this key, which no client can read
-    for key, _, size, offset in rows:
-        if key != previous and size:
-            page.append((size, offset))
-            page_size += size
-            if page_size > PAGE_BYTES or len(page) == PAGE_RECORDS:
-                yield page
-                page, page_size = [], 0
-        previous = key
+    for place in filter(itemgetter(0), places):
+        page.append(place)
+        page_size += place[0]
+        if page_size > PAGE_BYTES or len(page) == PAGE_RECORDS:
+            yield page
+            page, page_size = [], 0
     yield page

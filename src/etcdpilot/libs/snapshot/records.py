@@ -51,20 +51,21 @@ def key_of(record: bytes) -> bytes:
     return key_value(record).key
 
 
-def names_and_keys(leaf: Leaf) -> Iterator[tuple[bytes, bytes]]:
-    """The name and key of each record in a leaf. Values are not copied, because they can be
-    long."""
+def keys_in(leaf: Leaf, starts: list[int]) -> list[bytes]:
+    """The `key_of` each record, which has this start. Values can be long, and are not copied."""
     data = leaf.data
-    for start, middle, end in leaf.places():
-        if (
-            middle + 1 < end
-            and data[middle] == 0x0A
-            and (size := data[middle + 1]) < 0x80
-            and middle + 2 + size <= end
-        ):
-            yield data[start:middle], data[middle + 2 : middle + 2 + size]
-        else:
-            yield data[start:middle], key_of(data[middle:end])
+    return [
+        data[at + 2 : at + 2 + size]
+        if length > 1 and data[at] == 0x0A and (size := data[at + 1]) < 0x80 and size <= length - 2
+        else key_of(data[at : at + length])
+        for at, length in zip(starts, leaf.value_sizes, strict=True)
+    ]
+
+
+def names_and_keys(leaf: Leaf) -> Iterator[tuple[bytes, bytes]]:
+    data, starts = leaf.data, leaf.value_starts()
+    names = [data[end - size : end] for end, size in zip(starts, leaf.key_sizes, strict=True)]
+    return zip(names, keys_in(leaf, starts), strict=True)
 
 
 def message_of(record: bytes) -> Any:

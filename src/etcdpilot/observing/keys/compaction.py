@@ -13,7 +13,7 @@ from etcdpilot.etcd.recipes.all_changes import answers_from
 from etcdpilot.libs.key_value import KeyValue
 from etcdpilot.model.etcd.answers import RangeResult
 from etcdpilot.model.reports.scanned_keys import Contents
-from etcdpilot.observing.keys.key_scan import SECONDS, scan, stored_bytes
+from etcdpilot.observing.keys.key_scan import SECONDS, KeyScan, stored_bytes
 
 CHEAP_BYTES = 64 * 2**20  # for etcd to load, and for us to read
 STEP = 125  # revisions, of up to 1.5 MiB each
@@ -32,7 +32,7 @@ async def estimate_compaction(
         if kv.create_revision <= revision:
             older += stored
 
-    contents = await scan(client, only_sizes=True, since=revision, visit=add_if_older)
+    contents = await KeyScan(only_sizes=True, oldest=revision, visit=add_if_older).finish(client)
     by_versions = sum(each.record_bytes for each in contents.prefixes)
     if revision <= 1:  # it would drop nothing
         return contents, by_versions

@@ -8,6 +8,7 @@ import math
 from collections.abc import AsyncIterator, Callable
 from contextlib import suppress
 from copy import replace
+from dataclasses import dataclass, field
 from functools import lru_cache
 from itertools import islice
 from typing import TYPE_CHECKING
@@ -38,53 +39,83 @@ PAGE, FILLED, RECORD_OVERHEAD = 4096, 0.9, 55
 EXACT_FROM = 64 * 1024  # bytes of history from which etcd is asked how much of it is left
 
 
-async def look_at_contents(client: CoreClient, *, only_sizes: bool) -> Known[Contents] | Unknown:
+async def look_at_contents(client: CoreClient, begun: KeyScan) -> Known[Contents] | Unknown:
     try:
-        return Known(await scan(client, only_sizes=only_sizes))
+        return Known(await begun.finish(client))
     except Denied:
         return Unknown("this user may not read all keys")
     except ClusterFailed as error:
         return Unknown(cause_of(error))
 
 
-async def scan(
-    client: CoreClient,
-    *,
-    only_sizes: bool,
-    since: int = 0,
-    visit: Callable[[KeyValue, int], None] | None = None,
-) -> Contents:
-    """Read all keys, and count their history from `since`, or else from the last compaction.
+async def scan(client: CoreClient, *, only_sizes: bool) -> Contents:
+    return await KeyScan(only_sizes).finish(client)
+
+
+@dataclass
+class KeyScan:
+    """Judges all keys, and counts their history from `oldest`, or else from the last compaction.
 
     `visit` gets each key, and the bytes that it takes.
     """
-    # The leases come first: one that is granted during the scan would seem to have no key.
-    leases = None if only_sizes else await lease_ids(client)
-    granted = len(leases or ())
-    tree, search, oldest = PrefixTree(), DamageSearch(), since or await oldest_revision(client)
-    async for page in all_pages(client):
-        for kv, records in zip(page, await kept_records(client, page, oldest), strict=True):
+
+    only_sizes: bool
+    oldest: int = 0
+    visit: Callable[[KeyValue, int], None] | None = None
+    _start: bytes | None = END_OF_KEYS  # of the keys that are left; None after the last
+    _granted: int = 0
+    _unused_leases: set[int] | None = None
+    _tree: PrefixTree = field(default_factory=PrefixTree)
+    _search: DamageSearch = field(default_factory=DamageSearch)
+
+    async def offer(
+        self, client: CoreClient, start: bytes, end: bytes, page: pb.RangeResponse
+    ) -> None:
+        """Take all keys of a range that another reader has got, if they are the next ones."""
+        if start == self._start:
+            with suppress(ClusterFailed):  # `finish` tries again
+                if start == END_OF_KEYS:
+                    await self._begin(client)
+                await self._add(client, page)
+                self._start = None if end == END_OF_KEYS else end
+
+    async def finish(self, client: CoreClient) -> Contents:
+        """Read the keys that are left, and return what all of them show."""
+        if self._start == END_OF_KEYS:
+            await self._begin(client)
+        if self._start is not None:
+            async for page in all_pages(client, self._start):
+                await self._add(client, page)
+        damaged, unused = self._search.found(), self._unused_leases
+        return Contents(
+            self._tree.sizes(),
+            tuple([await with_good_revision(client, each) for each in damaged.first]),
+            damaged.count,
+            None if unused is None else await lease_count(client, self._granted, unused),
+        )
+
+    async def _begin(self, client: CoreClient) -> None:
+        """List the leases first: one that is granted during the scan would seem to have no key."""
+        self._unused_leases = None if self.only_sizes else await lease_ids(client)
+        self._granted = len(self._unused_leases or ())
+        self.oldest = self.oldest or await oldest_revision(client)
+
+    async def _add(self, client: CoreClient, page: pb.RangeResponse) -> None:
+        kvs = responses.key_values(page.kvs)
+        for kv, records in zip(kvs, await kept_records(client, kvs, self.oldest), strict=True):
             stored = stored_bytes(kv)
-            tree.add(kv.key, stored, records, records * stored)
-            if visit:
-                visit(kv, stored)
-            if leases:
-                leases.discard(kv.lease)
-            if not only_sizes:
-                search.add(kv)
-    damaged = search.found()
-    return Contents(
-        tree.sizes(),
-        tuple([await with_good_revision(client, each) for each in damaged.first]),
-        damaged.count,
-        None if leases is None else await lease_count(client, granted, leases),
-    )
+            self._tree.add(kv.key, stored, records, records * stored)
+            if self.visit:
+                self.visit(kv, stored)
+            if self._unused_leases:
+                self._unused_leases.discard(kv.lease)
+            if not self.only_sizes:
+                self._search.add(kv)
 
 
-async def all_pages(client: CoreClient) -> AsyncIterator[tuple[KeyValue, ...]]:
-    pager = Pager(END_OF_KEYS, END_OF_KEYS)
-    async for page in client.ranges.pages(pager, outlasts_compactions=True, timeout=SECONDS):
-        yield responses.key_values(page.kvs)
+def all_pages(client: CoreClient, start: bytes = END_OF_KEYS) -> AsyncIterator[pb.RangeResponse]:
+    pager = Pager(start, END_OF_KEYS)
+    return client.ranges.pages(pager, outlasts_compactions=True, timeout=SECONDS)
 
 
 def stored_bytes(kv: KeyValue | pb.KeyValue) -> int:

@@ -15,8 +15,8 @@ import asyncio
 import math
 import time
 from array import array
-from collections.abc import Iterable, Mapping, Sequence
-from contextlib import suppress
+from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence
+from contextlib import AsyncExitStack, suppress
 from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING
@@ -26,7 +26,7 @@ from google_crc32c import extend
 from google_crc32c import value as crc32c
 from msgspec import Struct
 
-from etcdpilot.etcd.api.range_pages import FIRST_PAGE, Pager
+from etcdpilot.etcd.api.range_pages import FIRST_PAGE, SENDING_SECONDS, Pager
 from etcdpilot.etcd.errors import Compacted, Denied, NotFound, Unsupported
 from etcdpilot.etcd.keys import key_range
 from etcdpilot.etcd.transport.probe_deadlines import scaled
@@ -70,6 +70,8 @@ AT_ONCE = 16  # requests to one member
 
 Entry = tuple[str, str]  # a title such as `user alice`, and what that user or role is granted
 Reading = frozenset[Entry]
+type OfferPage = Callable[[CoreClient, bytes, bytes, pb.RangeResponse], Awaitable[None]]
+type Pages = dict[str, pb.RangeResponse]  # one range of keys, from each member
 
 
 class AnsweringMember(Struct, frozen=True):
@@ -78,6 +80,7 @@ class AnsweringMember(Struct, frozen=True):
     client: CoreClient
     status: MemberStatus
     snapshot: Path | None = None  # that it has sent since that status, and need not send again
+    offer: OfferPage | None = None  # gets the pages that are read from it, to spare another read
 
 
 async def digests_of(
@@ -247,6 +250,7 @@ class PageByPage:
 
     def __init__(self, members: Mapping[str, AnsweringMember], within: float) -> None:
         self._clients = {name: each.client for name, each in members.items()}
+        self._offers = {name: each.offer for name, each in members.items() if each.offer}
         self._revision = min(each.status.revision for each in members.values())
         self._hashes = dict.fromkeys(members, 0)
         self._failed: Digests = {}
@@ -259,9 +263,12 @@ class PageByPage:
     async def digests(self, seconds: float) -> Digests:
         """After `seconds`, only a difference in the keys so far is a result."""
         end = time.monotonic() + seconds
+        pages: Pages = {}
         try:
             while not self._pager.is_done and len(self._clients) > 1 and time.monotonic() < end:
-                await self._add_page()
+                hashing = soon(partial(self._add_to_hashes, pages))
+                pages, _ = await asyncio.gather(self._next_pages(), hashing)
+            await self._add_to_hashes(pages)
         finally:
             report(None)
         hashes = {name: self._hashes[name] for name in self._clients}
@@ -272,7 +279,7 @@ class PageByPage:
             }
         return self._failed | dict.fromkeys(hashes, TOO_LARGE if len(hashes) > 1 else ALONE)
 
-    async def _add_page(self) -> None:
+    async def _next_pages(self) -> Pages:
         for _ in range(COMPACTIONS):
             try:
                 pages = await self._read_page()
@@ -282,34 +289,46 @@ class PageByPage:
         else:
             for name in list(self._clients):
                 self._give_up(name, Unknown("a member is behind the compaction of the others"))
-            return
+            return {}
+        if pages:
+            self._pager.turn(next(iter(pages.values())))
+            self._report()
+        return pages
+
+    async def _add_to_hashes(self, pages: Pages) -> None:
+        """Empty `pages` into the hashes."""
         if not pages:
             return
         first = next(iter(pages.values()))
-        self._pager.turn(first)
-        self._report()
         of_first = checksums_in(first)
         for name, page in pages.items():
             for field in ("header", "count", "more"):
                 page.ClearField(field)
             checksums = of_first if page == first else checksums_in(page)
             self._hashes[name] = with_checksums(self._hashes[name], checksums)
+        pages.clear()
 
-    async def _read_page(self) -> dict[str, pb.RangeResponse]:
-        pages: dict[str, pb.RangeResponse] = {}
+    async def _read_page(self) -> Pages:
+        pages: Pages = {}
         request = self._pager.request()
         request.revision, request.serializable = self._revision, True
-        for name, client in list(self._clients.items()):
-            try:
-                page = await client.ranges.read(request, self._within)
-            except Compacted:
-                raise
-            except ClusterFailed as error:
-                self._give_up(name, without_digest(error))
-                continue
-            if not pages:  # one more key than the first member has is enough to differ
-                request.range_end, request.limit = self._pager.end_of(page), len(page.kvs) + 1
-            pages[name] = page
+        async with AsyncExitStack() as stack:
+            for name, client in list(self._clients.items()):
+                try:
+                    page = await client.ranges.read(request, self._within)
+                except Compacted:
+                    raise
+                except ClusterFailed as error:
+                    self._give_up(name, without_digest(error))
+                    continue
+                if not pages:  # one more key than the first member has is enough to differ
+                    request.range_end, request.limit = self._pager.end_of(page), len(page.kvs) + 1
+                    if offer := self._offers.get(name):
+                        offering = soon(
+                            partial(offer, client, request.key, request.range_end, page)
+                        )
+                        stack.push_async_callback(asyncio.gather, asyncio.create_task(offering))
+                pages[name] = page
         return pages
 
     async def _choose_revision(self) -> None:
@@ -331,6 +350,12 @@ class PageByPage:
         left = pager.bytes_read * max(0, pager.keys_left) // max(1, pager.keys_read)
         what = "comparing the keys of the members"
         report(DownloadProgress(what, pager.bytes_read, pager.bytes_read + left))
+
+
+async def soon(work: Callable[[], Awaitable[None]]) -> None:
+    """Let the next request leave first, so that its member works meanwhile."""
+    await asyncio.sleep(SENDING_SECONDS)
+    await work()
 
 
 def checksums_in(page: pb.RangeResponse) -> array[int]:

@@ -31,7 +31,7 @@ from etcdpilot.model.state.observation import EtcdObservation, OfFormerCluster
 from etcdpilot.model.unreachable import NoAnswer
 from etcdpilot.observing.members import silent_members
 from etcdpilot.observing.members.client_path_probes import addresses_of
-from etcdpilot.observing.members.digests import AnsweringMember, digests_of
+from etcdpilot.observing.members.digests import AnsweringMember, OfferPage, digests_of
 from etcdpilot.observing.members.entrance_probes import client_endpoint, owners_of
 from etcdpilot.observing.members.external_endpoints import names_of
 from etcdpilot.observing.members.inquiry import Inquirer
@@ -76,12 +76,15 @@ async def look_at_members(
     roster: Roster | None = None,
     *,
     effort: Effort = Effort.BRIEF,
+    offer: OfferPage | None = None,
 ) -> ClusterEvidence:
     """Collect the evidence for `doctor` from every endpoint, and every other listed member.
 
     It asks again after a change of scheme, during an election, and with more time if all were slow.
-    Without a roster, members are called as they call themselves. `effort` is for comparing data.
+    Without a roster, members are called as they call themselves. `effort` is for comparing data,
+    and `offer` gets the keys that this reads.
     """
+    prober = partial(MemberProber, connection, roster, effort, offer)
     listening = await connection.listening()  # tells how far they are
     if connection.distance > NEAR_SECONDS:  # or this process was busy with its imports
         await connection.listening(only=tuple(listening))
@@ -90,19 +93,19 @@ async def look_at_members(
     maybe_plain = connection.maybe_plain & listening
     changing = {name for name in maybe_plain if connection.endpoints[name].secure}
     await redetect_schemes(connection, changing, within)
-    evidence = await MemberProber(connection, roster, effort, within).evidence()
+    evidence = await prober(within).evidence()
     if roster is not None:
         with_tls = unexpectedly_using_tls(evidence, connection)
         if await redetect_schemes(connection, with_tls, within):
-            evidence = await MemberProber(connection, roster, effort, within).evidence()
+            evidence = await prober(within).evidence()
     for _ in range(ELECTION_LOOKS):
         if is_electing(evidence.members):
-            evidence = await MemberProber(connection, roster, effort, within).evidence()
+            evidence = await prober(within).evidence()
     unexplained = (member for member in evidence.members if not says_no_leader(member))
     if isinstance(evidence.entries, Unknown) and any(map(answers_late, unexplained)):
         # No member has given its list in time. This machine may be overloaded.
         await log_in_patiently(connection, evidence.members)
-        return await MemberProber(connection, roster, effort, scaled(LONGEST_SECONDS)).evidence()
+        return await prober(scaled(LONGEST_SECONDS)).evidence()
     return evidence
 
 
@@ -167,11 +170,16 @@ class MemberProber:
     """Asks all members once, and collects their answers. `within`: the seconds for an answer."""
 
     def __init__(
-        self, connection: ClusterConnection, roster: Roster | None, effort: Effort, within: float
+        self,
+        connection: ClusterConnection,
+        roster: Roster | None,
+        effort: Effort,
+        offer: OfferPage | None,
+        within: float,
     ) -> None:
         """Keep the settings, prepare TLS for the HTTP pages, and note when the questions begin."""
         self.connection, self.roster, self.effort, self.within = connection, roster, effort, within
-        self.context = context_of(connection)
+        self.offer, self.context = offer, context_of(connection)
         self.began = datetime.now(UTC)
 
     async def evidence(self) -> ClusterEvidence:
@@ -232,7 +240,7 @@ class MemberProber:
         )
         members, hashes, lists, addresses = await asyncio.gather(
             inquirer.explain(silent, members),
-            hashes_of(connection.client(), members, endpoints, self.effort, alarms),
+            hashes_of(connection.client(), members, endpoints, self.effort, alarms, self.offer),
             asyncio.gather(*listing),
             asyncio.gather(*trying),
         )
@@ -511,6 +519,7 @@ async def hashes_of(
     endpoints: EndpointsByUrl,
     effort: Effort,
     alarms: Known[tuple[Alarm, ...]] | Unknown,
+    offer: OfferPage | None = None,
 ) -> list[Known[Digest] | Unknown]:
     """Return the hash of each member's keys, in order, at a revision that all of them have.
 
@@ -518,7 +527,11 @@ async def hashes_of(
     that are reached only indirectly keep the hash that they have.
     """
     sources = {
-        member.name: AnsweringMember(client.at(endpoints[member.url]), member.status.value)
+        member.name: AnsweringMember(
+            client.at(endpoints[member.url]),
+            member.status.value,
+            offer=offer if isinstance(member.read, Known) else None,
+        )
         for member in members
         if isinstance(member.status, Known) and not member.is_indirect
     }

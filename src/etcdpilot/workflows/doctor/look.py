@@ -2,8 +2,11 @@
 
 from __future__ import annotations
 
+__lazy_modules__ = ["etcdpilot.observing.keys.key_scan"]
+
 import asyncio
 from datetime import UTC, datetime, timedelta
+from functools import cached_property
 from typing import TYPE_CHECKING
 
 from msgspec import Struct
@@ -13,6 +16,7 @@ from etcdpilot.libs.identifiers import as_hex
 from etcdpilot.model.reports.depth import Depth
 from etcdpilot.model.reports.evidence import ClusterEvidence
 from etcdpilot.model.state.recorded_state import RecordedState
+from etcdpilot.observing.keys.key_scan import KeyScan
 from etcdpilot.state.directory import StateFolder, root_without_file
 
 if TYPE_CHECKING:
@@ -54,6 +58,11 @@ class Look:
         self.effort, self.is_for_repair = effort, is_for_repair
         self.hosts: asyncio.Future[ObservedHosts] | None = None  # once a probe has asked for them
         self.inputs: PlanningInput | None = None  # once the cluster was compared with its file
+
+    @cached_property
+    def scan(self) -> KeyScan:
+        """Return the scan of a deep look. It begins with the keys that the comparison reads."""
+        return KeyScan(only_sizes=False)
 
     @property
     def is_deep(self) -> bool:

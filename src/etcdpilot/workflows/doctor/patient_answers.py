@@ -30,18 +30,21 @@ from etcdpilot.observing.recorded_state import remember_identity
 from etcdpilot.workflows.doctor.quick_probes import with_answers
 
 if TYPE_CHECKING:
+    from etcdpilot.observing.members.digests import OfferPage
     from etcdpilot.workflows.doctor.look import Look
 
 
 async def with_pages(evidence: ClusterEvidence, look: Look) -> ClusterEvidence:
     """Ask every member for its status, its pages and its hash."""
     context, effort = look.context, look.effort or effort_of(look)
+    offer = look.scan.offer if look.is_deep and effort is Effort.COMPLETE else None
     if look.own:
         roster = context.wanted.roster
-        answers = await ask_members(look.connection, roster, effort=effort)
+        answers = await ask_members(look.connection, roster, effort=effort, offer=offer)
         answers = with_recorded_members(answers, roster, remember_identity(context.identity))
     else:
-        answers = with_known_names(await ask_members(look.connection, effort=effort), look.access)
+        answers = await ask_members(look.connection, effort=effort, offer=offer)
+        answers = with_known_names(answers, look.access)
         if any(member.no_answer is NoAnswer.PERMISSION_DENIED for member in answers.members):
             await require_permission(look.connection)
     before = look.earlier.evidence.members if look.earlier else ()
@@ -60,15 +63,16 @@ async def ask_members(
     roster: Roster | None = None,
     *,
     effort: Effort = Effort.BRIEF,
+    offer: OfferPage | None = None,
 ) -> ClusterEvidence:
     """Ask every member for its status, metrics and hash, and return the answers as evidence.
 
     They are asked twice if their revisions differ, because etcd does not read its revision and its
     log index at one moment. `effort` limits the hashing of their data.
     """
-    evidence = await look_at_members(connection, roster, effort=effort)
+    evidence = await look_at_members(connection, roster, effort=effort, offer=offer)
     if any(different_revisions(evidence)):
-        return await look_at_members(connection, roster, effort=effort)
+        return await look_at_members(connection, roster, effort=effort, offer=offer)
     return evidence
 
 
@@ -126,5 +130,5 @@ async def write_and_keys(evidence: ClusterEvidence, look: Look) -> ClusterEviden
         return replace(evidence, contents=Unknown("no member answers reads"))
     write = await write_proof(look.connection, PREFIX + secrets.token_hex(8))
     renewals = await renewal_proofs(look.connection, evidence.members)
-    contents = await look_at_contents(look.connection.client(), only_sizes=False)
+    contents = await look_at_contents(look.connection.client(), look.scan)
     return replace(evidence, write=write, leader_calls=renewals, contents=contents)

@@ -4,14 +4,14 @@ import asyncio
 from collections.abc import AsyncIterator, Callable, Sequence
 from dataclasses import dataclass, field
 
-from etcdpilot.backups.export_lines import End, Head, LeaseLine, Line, Pair, V2Directory
+from etcdpilot.backups.export_lines import Head, LeaseLine, Line, Pair
 from etcdpilot.etcd.api.txn import Aspect, Get, If, Put
 from etcdpilot.etcd.client import CoreClient
-from etcdpilot.etcd.errors import Denied, EtcdError, NotFound, Rejected, UnknownOutcome
+from etcdpilot.etcd.errors import EtcdError, NotFound, Rejected, UnknownOutcome
 from etcdpilot.hosts.concurrency import cancel_all
 from etcdpilot.libs.key_value import KeyValue
 from etcdpilot.model.errors import Refused
-from etcdpilot.model.etcd.answers import Header, Lease, PutResult, RangeResult
+from etcdpilot.model.etcd.answers import Header, Lease, RangeResult
 from etcdpilot.model.etcd.v2_api import V2Logins
 
 # etcd's own limits are 128 operations a transaction and 1.5 MiB a request, unless its options say
@@ -84,10 +84,10 @@ class KeyImport:
     _leases: dict[int, Lease] = field(default_factory=dict)  # new ones, by the ID in the export
     _running: set[asyncio.Task[None]] = field(default_factory=set)
 
-    async def run(self, lines: AsyncIterator[Line]) -> Imported:
+    async def run(self, blocks: AsyncIterator[Sequence[Line]]) -> Imported:
         """Write the keys of all lines, which may be those of several exports."""
         try:
-            await self._take(lines)
+            await self._take(blocks)
             await self._drain()
         except BaseException:
             await cancel_all(*self._running)
@@ -100,32 +100,34 @@ class KeyImport:
         option = "--only-missing" if self.only_missing else "--resume"
         return [option, "--leases"] if self.with_leases else [option]
 
-    async def _take(self, lines: AsyncIterator[Line]) -> None:
+    async def _take(self, blocks: AsyncIterator[Sequence[Line]]) -> None:
         chunk: list[Pair] = []
         size, last = 0, b""
-        async for line in lines:
-            match line:
-                case Head(_, _, keys):
-                    self.done.expected += keys
-                case LeaseLine():
-                    await self._grant(line)
-                case End() | V2Directory():
-                    pass  # another export may follow, and v3 has no directories
-                case V2Logins():
-                    self.done.v2_users += tuple(name for name, _ in line.users)
-                case Pair():
-                    if chunk and (
-                        len(chunk) >= self._operations
-                        or size + line.size > self._bytes
-                        or line.key <= last
-                    ):
-                        await self._begin(chunk)
-                        if line.key <= last:  # in joined exports, the later line of a key must win
-                            await self._drain()
-                        chunk, size = [], 0
-                    chunk.append(line)
-                    size, last = size + line.size, line.key
-        await self._begin(chunk)
+        async for lines in blocks:
+            for line in lines:
+                if not isinstance(line, Pair):
+                    await self._note(line)
+                    continue
+                more, is_in_order = line.size, line.key > last
+                has_room = len(chunk) < self._operations and size + more <= self._bytes
+                if chunk and not (has_room and is_in_order):
+                    await self._begin(chunk, size)
+                    if not is_in_order:  # in joined exports, the later line of a key must win
+                        await self._drain()
+                    chunk, size = [], 0
+                chunk.append(line)
+                size, last = size + more, line.key
+        await self._begin(chunk, size)
+
+    async def _note(self, line: Line) -> None:
+        """Take a line that is no key. v3 has no directories, and after an end more may follow."""
+        match line:
+            case Head():
+                self.done.expected += line.keys
+            case LeaseLine():
+                await self._grant(line)
+            case V2Logins():
+                self.done.v2_users += tuple(name for name, _ in line.users)
 
     async def _grant(self, line: LeaseLine) -> None:
         if self.with_leases and line.granted_ttl > 0 and line.lease not in self._leases:
@@ -138,13 +140,13 @@ class KeyImport:
             if (await self.client.leases.time_to_live(lease)).ttl < 0:
                 self._leases[old] = await self.client.leases.grant(lease.ttl)
 
-    async def _begin(self, chunk: list[Pair]) -> None:
+    async def _begin(self, chunk: list[Pair], size: int) -> None:
         """Start writing a chunk, once fewer than AT_ONCE are on their way; raises what one of them
         met."""
         while len(self._running) >= AT_ONCE:
             await self._finish_one()
         if chunk:
-            self._running.add(asyncio.create_task(self._chunk(tuple(chunk))))
+            self._running.add(asyncio.create_task(self._chunk(chunk, size)))
 
     async def _finish_one(self) -> None:
         finished, self._running = await asyncio.wait(
@@ -158,12 +160,12 @@ class KeyImport:
         while self._running:
             await self._finish_one()
 
-    async def _chunk(self, chunk: Sequence[Pair]) -> None:
+    async def _chunk(self, chunk: Sequence[Pair], size: int) -> None:
         missing = await self._missing(chunk) if self.resume or self.only_missing else chunk
         kept = await self._write(missing)
         self.done.same += len(chunk) - len(missing) + kept
         self.done.written += len(missing) - kept
-        self.done.size += sum(pair.size for pair in chunk)
+        self.done.size += size
         self.done.leaseless += sum(
             1 for pair in missing if pair.lease and pair.lease not in self._leases
         )
@@ -174,15 +176,13 @@ class KeyImport:
         kept = unclear = 0
         while chunk:
             new = (If(pair.key, Aspect.VERSION, "=", 0) for pair in chunk)
-            counts = self.done.overwritten is not None and not self.only_missing
             try:
                 answer = await self.client.kv.txn(
                     tuple(new) if self.only_missing else (),
-                    [self._put(pair, previous=counts) for pair in chunk],
+                    [Put(pair.key, pair.value, self._leases.get(pair.lease)) for pair in chunk],
                     timeout=CALL_SECONDS,
                 )
                 if answer.succeeded:
-                    self._count_overwritten(chunk, answer.results)
                     break
                 before, chunk = len(chunk), await self._missing(chunk)
                 kept += before - len(chunk)
@@ -195,17 +195,8 @@ class KeyImport:
             except NotFound:  # a lease ended before its last key was written
                 await self._grant_again(chunk)
             except Rejected as no:
-                if isinstance(no, Denied) and counts:
-                    self.done.overwritten = None
-                    continue
                 return kept + await self._in_halves(chunk, no)
         return kept
-
-    def _count_overwritten(self, chunk: Sequence[Pair], results: Sequence[object]) -> None:
-        for pair, result in zip(chunk, results, strict=True):
-            before = result.previous if isinstance(result, PutResult) else None
-            if before and before.value != pair.value and self.done.overwritten is not None:
-                self.done.overwritten += 1
 
     async def _in_halves(self, chunk: Sequence[Pair], no: Rejected) -> int:
         """This etcd takes less than others do: so will the next chunks be smaller."""
@@ -227,9 +218,6 @@ class KeyImport:
             remedy=f"Set a larger max-request-bytes for the members, then import with {' '.join(self.again)}.",
             code="REF-052",
         )
-
-    def _put(self, pair: Pair, *, previous: bool) -> Put:
-        return Put(pair.key, pair.value, self._leases.get(pair.lease, 0), previous)
 
     async def require_fits(self, pair: Pair) -> None:
         """Raise Refused if this key is too large for etcd, without writing it."""
@@ -269,86 +257,3 @@ class KeyImport:
 def found_key(answer: object) -> KeyValue | None:
     """Return the key that a read in a transaction has found."""
     return answer.kvs[0] if isinstance(answer, RangeResult) and answer.kvs else None
-
-
-@dataclass
-class ImportSurvey:
-    """Passes each key that `work` will change to `note`, with its present value or None.
-
-    Only one batch of lines is in memory at a time.
-    """
-
-    work: KeyImport
-    note: Callable[[bytes, KeyValue | None], None]
-    prefix: bytes | None = None  # that all changed keys share
-    header: Header | None = None  # from before the first write; None if they may not be read
-    _is_readable: bool = True
-    _largest: Pair | None = None
-
-    async def run(self, lines: AsyncIterator[Line]) -> None:
-        """Read all lines. Raises Refused if a value is too large for this etcd."""
-        batch: list[Pair] = []
-        size = 0
-        async for line in lines:
-            if not isinstance(line, Pair):
-                continue
-            batch.append(line)
-            size += line.size
-            if len(batch) >= AT_ONCE * MOST_OPERATIONS or size >= AT_ONCE * MOST_BYTES:
-                await self._compare(batch)
-                batch, size = [], 0
-        if batch:
-            await self._compare(batch)
-        if self._largest is None:
-            return
-        await self.work.require_fits(self._largest)
-        if self._is_readable:
-            self.header = (
-                await self.work.client.kv.range(self._largest.key, count_only=True)
-            ).header
-
-    async def _compare(self, batch: Sequence[Pair]) -> None:
-        changed = []
-        for pair, present in zip(batch, await self._present(batch), strict=True):
-            if present is None or self._replaces(pair, present):
-                changed.append(pair)
-                self.note(pair.key, present)
-        if not changed:
-            return
-        prefix = changed[0].key if self.prefix is None else self.prefix
-        for pair in changed:
-            while not pair.key.startswith(prefix):
-                prefix = prefix[:-1]
-        self.prefix = prefix
-        largest = max(changed, key=lambda pair: pair.size)
-        if self._largest is None or largest.size > self._largest.size:
-            self._largest = largest
-
-    def _replaces(self, pair: Pair, present: KeyValue) -> bool:
-        """Tell whether the import changes the value or the lease of this existing key."""
-        if self.work.only_missing:
-            return False
-        changes_lease = bool(present.lease or (pair.lease and self.work.with_leases))
-        return present.value != pair.value or (changes_lease and not self.work.resume)
-
-    async def _present(self, batch: Sequence[Pair]) -> list[KeyValue | None]:
-        """Return each key as the cluster has it now, or None if it is missing or unreadable."""
-        if self._is_readable and await may_have_any(self.work.client, batch):
-            starts = range(0, len(batch), MOST_OPERATIONS)
-            chunks = (batch[start : start + MOST_OPERATIONS] for start in starts)
-            try:
-                answers = await asyncio.gather(*map(self.work.present, chunks))
-                return [found for answer in answers for found in answer]
-            except Denied:
-                self._is_readable = False
-        return [None] * len(batch)
-
-
-async def may_have_any(client: CoreClient, batch: Sequence[Pair]) -> bool:
-    """Tell whether the cluster may have one of these keys. For new keys, one count says no."""
-    keys = [pair.key for pair in batch]
-    try:
-        answer = await client.kv.range(min(keys), range_end=max(keys) + b"\0", count_only=True)
-    except Denied:  # the user may be allowed to read these keys, but not those between them
-        return True
-    return answer.count > 0
