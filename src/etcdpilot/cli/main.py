@@ -17,7 +17,7 @@ from click.exceptions import Abort, ClickException, Exit, NoSuchOption
 from etcdpilot import __version__
 from etcdpilot.console import conventions
 from etcdpilot.console.conventions import require_no_secrets
-from etcdpilot.console.groups import SuggestingGroup, commands_in
+from etcdpilot.console.groups import SuggestingGroup, command_in, files_in
 from etcdpilot.console.interrupts import CTRL_C
 from etcdpilot.etcd.transport.probe_deadlines import probe_scale
 from etcdpilot.files.permissions import leave_shared_cache
@@ -104,7 +104,8 @@ LIKE_CFSSL = ("pki gencert", "Issue certificates like cfssl. `pki --help` lists 
 @cache
 def unlisted() -> dict[str, tuple[str, str]]:
     """Make a line like those of SECTIONS for each file in cli/ that has none."""
-    commands = commands_in("etcdpilot.cli", skip={*VERBS, "main"})
+    files = (file for file in files_in("etcdpilot.cli") if file not in (*VERBS, "main"))
+    commands = (command_in("etcdpilot.cli", file) for file in files)
     return {str(x.name): (f"cli.{x.name}", x.get_short_help_str(limit=400)) for x in commands}
 
 

@@ -11,6 +11,7 @@ from itertools import pairwise
 
 import click
 
+from etcdpilot.console.groups import Verbs
 from etcdpilot.files.misplaced_secrets import require_path, require_paths_in
 from etcdpilot.model.sentences import clean
 
@@ -128,6 +129,8 @@ def with_conventions(command: click.Command) -> click.Command:
     """Also for the commands below it. One that passes its options on to another program gets ours
     only before its name."""
     is_new, command.context_class = command.context_class is not CommandContext, CommandContext
+    if isinstance(command, Verbs):
+        command.prepare = with_conventions
     if isinstance(command, click.Group):
         for each in command.commands.values():
             with_conventions(each)

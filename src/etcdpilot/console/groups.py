@@ -2,7 +2,7 @@
 
 import math
 import re
-from collections.abc import Container
+from collections.abc import Callable
 from functools import partial
 from importlib import import_module
 from pathlib import Path
@@ -105,11 +105,26 @@ class SuggestingGroup(click.Group):
 
 
 class Verbs(SuggestingGroup):
-    """A command with subcommands, whose help shows whole sentences. click cuts long ones off."""
+    """A command with subcommands, whose help shows whole sentences. click cuts long ones off.
 
-    def __init__(self, *args: Any, **settings: Any) -> None:
+    Each file of `package` has the command of its name, and is imported when that is needed.
+    """
+
+    def __init__(self, *args: Any, package: str = "", **settings: Any) -> None:
         super().__init__(*args, **settings)
         self.titles: dict[str, str] = {}  # of commands that stand apart in the help
+        self.prepare: Callable[[click.Command], click.Command] = lambda command: command
+        self._package = package
+        files = files_in(package) if package else ()
+        self._files = {file.rstrip("_").replace("_", "-"): file for file in files}
+
+    def list_commands(self, ctx: click.Context) -> list[str]:
+        return sorted({*self.commands, *self._files})
+
+    def get_command(self, ctx: click.Context, cmd_name: str) -> click.Command | None:
+        if file := self._files.get(cmd_name):
+            return self.prepare(command_in(self._package, file))
+        return super().get_command(ctx, cmd_name)
 
     def add_section(self, title: str, *commands: click.Command) -> None:
         """Add commands that the help shows under a title of their own."""
@@ -133,12 +148,16 @@ class Verbs(SuggestingGroup):
                 formatter.write_dl(each)
 
 
-def commands_in(package: str, *, skip: Container[str] = ()) -> list[click.Command]:
-    """Import the command that each file of a package is named after, except those to `skip`."""
+def files_in(package: str) -> list[str]:
     from pkgutil import iter_modules  # `status` and `--help` do without it
 
-    names = (each.name for each in iter_modules(import_module(package).__path__))
-    return [getattr(import_module(f"{package}.{x}"), x) for x in names if x not in skip]
+    return [each.name for each in iter_modules(import_module(package).__path__)]
+
+
+def command_in(package: str, file: str) -> click.Command:
+    """Import the command that this file is named after."""
+    command: click.Command = getattr(import_module(f"{package}.{file}"), file)
+    return command
 
 
 def spelling_of(parameter: click.Parameter) -> str:

@@ -3,9 +3,9 @@ cluster."""
 
 import click
 
-from etcdpilot.console.groups import Verbs, commands_in
+from etcdpilot.console.groups import Verbs
 
 
-@click.group(cls=Verbs, commands=commands_in(__name__))
+@click.group(cls=Verbs, package=__name__)
 def backup() -> None:
     """Save, record, check, inspect and delete backups."""

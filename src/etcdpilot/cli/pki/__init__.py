@@ -3,9 +3,9 @@ features/cfssl/."""
 
 import click
 
-from etcdpilot.console.groups import Verbs, commands_in
+from etcdpilot.console.groups import Verbs
 
 
-@click.group(cls=Verbs, commands=commands_in(__name__))
+@click.group(cls=Verbs, package=__name__)
 def pki() -> None:
     """Manage the cluster's certificates and check any certificate. Also has cfssl's commands."""

@@ -2,9 +2,9 @@
 
 import click
 
-from etcdpilot.console.groups import Verbs, commands_in
+from etcdpilot.console.groups import Verbs
 
 
-@click.group(cls=Verbs, commands=commands_in(__name__))
+@click.group(cls=Verbs, package=__name__)
 def recover() -> None:
     """Recover from a lost quorum, damaged data, a full database or a lost password."""

@@ -2,9 +2,9 @@
 
 import click
 
-from etcdpilot.console.groups import Verbs, commands_in
+from etcdpilot.console.groups import Verbs
 
 
-@click.group(cls=Verbs, commands=commands_in(__name__))
+@click.group(cls=Verbs, package=__name__)
 def upkeep() -> None:
     """Renew certificates, back up, defragment and check a cluster, by hand or with a timer."""

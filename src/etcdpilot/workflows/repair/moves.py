@@ -85,10 +85,11 @@ def steps_for(  # noqa: C901 - one case for each
             yield from platform.completions()
             for fault in faults_in(diagnosis):
                 yield from cures_for(fault, platform)
+        case Cure.REBUILD if any(start.unmounted for start in diagnosis.evidence.starts):
+            # That disk may have the newest data.
+            disk_faults = (each for each in diagnosis.findings if each.rule == DISK_FAULT)
+            yield platform.task(next(disk_faults, cause))
         case Cure.REBUILD:
-            if any(start.unmounted for start in diagnosis.evidence.starts):  # with the newest data?
-                disk_faults = (each for each in diagnosis.findings if each.rule == DISK_FAULT)
-                yield platform.task(next(disk_faults, cause))
             yield from platform.rebuilds(cause, names, picture)
         case Cure.FINISH_REBUILD:
             yield from platform.rebuild_completions(cause, names)
