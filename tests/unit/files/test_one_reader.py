@@ -151,6 +151,14 @@ def test_what_is_no_text_is_refused_with_file_cause_and_cure(saved, cause, cure)
         assert cure in caught.value.remedy
 
 
+def test_lines_keep_their_numbers_in_a_file_of_many_pieces():
+    lines = [f"Müller {number}\n" for number in range(1, 60_001)]
+    saved = "".join(lines).encode()
+    assert lines_of(saved) == list(enumerate(lines, 1))
+    with pytest.raises(SpecError, match="line 60001 is not UTF-8"):
+        lines_of(saved + "Müller\nlast\n".encode("latin-1"))
+
+
 READ_WHOLE = [kind for kind in INPUT_KINDS if kind is not LOG_FILE]  # see test_log_files.py
 
 
