@@ -122,8 +122,8 @@ def test_every_file_in_cli_is_named_after_its_command():
         assert module == f"cli.{verb}"
         files.add(module)
         command = getattr(importlib.import_module(f"etcdpilot.{module}"), verb)
-        for word, each in getattr(command, "commands", {}).items():
-            home = each.callback.__module__.removeprefix("etcdpilot.")
+        for word in command.list_commands(None) if isinstance(command, click.Group) else ():
+            home = command.get_command(None, word).callback.__module__.removeprefix("etcdpilot.")
             if home.startswith("cli."):
                 assert home.rstrip("_") in (module, f"{module}.{word.replace('-', '_')}"), word
                 files.add(home)
@@ -171,7 +171,8 @@ def test_no_line_of_help_is_truncated():
         command = getattr(importlib.import_module(f"etcdpilot.{module}"), verb)
         if isinstance(command, click.Group):
             shown = CliRunner().invoke(command, ["--help"]).output
-            assert set(command.commands) and "..." not in shown.replace("[ARGS]...", ""), verb
+            assert command.list_commands(None), verb
+            assert "..." not in shown.replace("[ARGS]...", ""), verb
 
 
 HEAVY = (
