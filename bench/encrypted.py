@@ -17,7 +17,7 @@ from pathlib import Path
 from bench.budgets import Budget
 from bench.harness import ETCDPILOT, Cost, Report, command_line, cost, in_turns, scratch
 from bench.snapshots import MEMORY, TLS_FILES
-from etcdpilot.etcd.client import CoreClient
+from etcdpilot.etcd.core_client import CoreClient
 from etcdpilot.etcd.transport.channels import Tls
 from etcdpilot.libs.envelope.age_keys import new_identity, public_key_of
 from lab.support.local.raw_etcd import Binaries, RawCluster, found_binaries

@@ -54,7 +54,7 @@ from bench.outage_timeline import SECONDS_TO_NOTICE, follow_successful
 from etcdpilot.etcd.sync_client import SyncClient
 from etcdpilot.libs.key_value import KeyValue
 from etcdpilot.libs.snapshot.continuation import write_extended
-from etcdpilot.libs.snapshot.events import record_name, record_value
+from etcdpilot.libs.snapshot.event_records import record_name, record_value
 from etcdpilot.model.errors import EtcdpilotError
 from etcdpilot.testing.local_cluster import LocalCluster
 from lab.support.local.commands import Folder

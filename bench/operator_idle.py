@@ -25,7 +25,7 @@ import yaml
 from bench.budgets import MEMORY, Budget
 from bench.harness import Report, command_line, in_turns, positive, scratch, timed
 from bench.simulated_members import MEMBERS, address_of
-from etcdpilot.model.spec.pods import PodsSpec
+from etcdpilot.model.spec.pod_spec import PodsSpec
 from lab.hosts.etcd_binaries import etcd_folder
 from lab.hosts.installations.operated import OPERATOR, Operated
 from lab.hosts.kubernetes.namespaces import Namespace

@@ -17,7 +17,7 @@ from pathlib import Path
 
 from bench.budgets import Budget
 from bench.harness import ETCDPILOT, Cost, Report, command_line, cost, in_turns, run, scratch
-from etcdpilot.etcd.client import CoreClient
+from etcdpilot.etcd.core_client import CoreClient
 from etcdpilot.libs.salvage.database import root_at
 from etcdpilot.libs.salvage.pages import DamagedFile, PlacedLeaf
 from lab.support.local.raw_etcd import Binaries, RawCluster, found_binaries

@@ -25,9 +25,9 @@ import grpc
 from etcdpilot.etcd import etcd_pb2 as pb
 from etcdpilot.etcd.transport import methods
 from etcdpilot.kube import api_factory
-from etcdpilot.kube.interface import ENDPOINT_SLICE, POD, SECRET, KubeFailed, KubeObject
+from etcdpilot.kube.api_types import ENDPOINT_SLICE, POD, SECRET, KubeFailed, KubeObject
 from etcdpilot.libs.identifiers import cluster_id, member_id
-from etcdpilot.model.spec.pods import (
+from etcdpilot.model.spec.pod_spec import (
     CLUSTER_LABEL,
     MEMBER_LABEL,
     PodsSpec,

@@ -16,7 +16,7 @@ from pathlib import Path
 
 from bench.budgets import Budget
 from bench.harness import ETCDPILOT, Cost, Report, Words, command_line, cost, in_turns, scratch
-from etcdpilot.etcd.client import CoreClient
+from etcdpilot.etcd.core_client import CoreClient
 from etcdpilot.etcd.transport.channels import Tls
 from lab.support.local.raw_etcd import Binaries, RawCluster, found_binaries
 from lab.support.local.snapshot_lab import fill_in_bulk

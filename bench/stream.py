@@ -32,7 +32,7 @@ from bench.harness import (
 )
 from bench.snapshots import TLS_FILES
 from etcdpilot.etcd.api.txn import Put
-from etcdpilot.etcd.client import CoreClient
+from etcdpilot.etcd.core_client import CoreClient
 from etcdpilot.etcd.transport.channels import Tls
 from lab.support.local.raw_etcd import RawCluster, found_binaries, kill_with_parent
 from lab.support.local.snapshot_lab import fill_in_bulk

@@ -14,13 +14,13 @@ from functools import partial
 import click
 
 from etcdpilot.applying.health import prove
-from etcdpilot.console.selecting.endpoints import opened
+from etcdpilot.console.selecting.endpoint_selection import opened
 from etcdpilot.console.selecting.invocation import ENDPOINTS, FILE, shared
 from etcdpilot.diagnosing.client_side.client_access import blocked_client_ports
 from etcdpilot.model.errors import ClusterFailed, HostFailed
 from etcdpilot.model.reports.depth import Depth
 from etcdpilot.model.reports.progress import route_listener
-from etcdpilot.workflows.change.answers import status_of_cluster
+from etcdpilot.workflows.change.first_answers import status_of_cluster
 from etcdpilot.workflows.context.cluster import Cluster
 from etcdpilot.workflows.context.external import open_members
 from etcdpilot.workflows.doctor import firewalls

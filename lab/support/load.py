@@ -24,8 +24,8 @@ from itertools import pairwise
 from pathlib import Path
 from typing import Any
 
-from etcdpilot.etcd.client import CoreClient
-from etcdpilot.etcd.errors import EtcdError
+from etcdpilot.etcd.call_errors import EtcdError
+from etcdpilot.etcd.core_client import CoreClient
 from etcdpilot.etcd.transport.channels import Tls
 from etcdpilot.model.errors import EtcdpilotError
 

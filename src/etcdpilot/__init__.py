@@ -17,14 +17,14 @@ _PLACES = {
     "connect": "etcd.client_factory",
     "connect_sync": "etcd.client_factory",
     "Tls": "etcd.transport.channels",
-    "EtcdError": "etcd.errors",
-    "Unavailable": "etcd.errors",
-    "UnknownOutcome": "etcd.errors",
-    "Rejected": "etcd.errors",
-    "NotFound": "etcd.errors",
-    "Denied": "etcd.errors",
-    "Compacted": "etcd.errors",
-    "Lost": "etcd.errors",
+    "EtcdError": "etcd.call_errors",
+    "Unavailable": "etcd.call_errors",
+    "UnknownOutcome": "etcd.call_errors",
+    "Rejected": "etcd.call_errors",
+    "NotFound": "etcd.call_errors",
+    "Denied": "etcd.call_errors",
+    "Compacted": "etcd.call_errors",
+    "Lost": "etcd.call_errors",
     "If": "etcd.api.txn",
     "Get": "etcd.api.txn",
     "Put": "etcd.api.txn",
@@ -42,7 +42,7 @@ _PLACES = {
     "SyncMirror": "etcd.sync_client",
     "KeptLease": "etcd.api.leases",
     "Endpoint": "etcd.endpoints",
-    "OutOfSpace": "etcd.errors",
+    "OutOfSpace": "etcd.call_errors",
     "Header": "model.etcd.answers",
     "RangeResult": "model.etcd.answers",
     "PutResult": "model.etcd.answers",
@@ -73,18 +73,18 @@ if TYPE_CHECKING:
     from etcdpilot.etcd.api.txn import Txn as Txn
     from etcdpilot.etcd.api.watch import Watcher as Watcher
     from etcdpilot.etcd.asyncio_client import Client as Client
+    from etcdpilot.etcd.call_errors import Compacted as Compacted
+    from etcdpilot.etcd.call_errors import Denied as Denied
+    from etcdpilot.etcd.call_errors import EtcdError as EtcdError
+    from etcdpilot.etcd.call_errors import Lost as Lost
+    from etcdpilot.etcd.call_errors import NotFound as NotFound
+    from etcdpilot.etcd.call_errors import OutOfSpace as OutOfSpace
+    from etcdpilot.etcd.call_errors import Rejected as Rejected
+    from etcdpilot.etcd.call_errors import Unavailable as Unavailable
+    from etcdpilot.etcd.call_errors import UnknownOutcome as UnknownOutcome
     from etcdpilot.etcd.client_factory import connect as connect
     from etcdpilot.etcd.client_factory import connect_sync as connect_sync
     from etcdpilot.etcd.endpoints import Endpoint as Endpoint
-    from etcdpilot.etcd.errors import Compacted as Compacted
-    from etcdpilot.etcd.errors import Denied as Denied
-    from etcdpilot.etcd.errors import EtcdError as EtcdError
-    from etcdpilot.etcd.errors import Lost as Lost
-    from etcdpilot.etcd.errors import NotFound as NotFound
-    from etcdpilot.etcd.errors import OutOfSpace as OutOfSpace
-    from etcdpilot.etcd.errors import Rejected as Rejected
-    from etcdpilot.etcd.errors import Unavailable as Unavailable
-    from etcdpilot.etcd.errors import UnknownOutcome as UnknownOutcome
     from etcdpilot.etcd.recipes.claims import Held as Held
     from etcdpilot.etcd.recipes.mirrors import Mirror as Mirror
     from etcdpilot.etcd.sync_client import SyncClient as SyncClient

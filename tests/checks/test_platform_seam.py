@@ -15,10 +15,10 @@ PACKAGE = ROOT / "src" / "etcdpilot"
 KINDS = {"local", "ssh", "external"}
 HOST_CLASSES = {"SshHost", "LocalHost"}
 MAY_KNOW_THE_KIND = (
-    "platforms/registry.py",
-    "drivers/registry.py",
+    "platforms/platform_registry.py",
+    "drivers/driver_registry.py",
     "hosts/cluster_hosts.py",
-    "model/spec/cluster.py",
+    "model/spec/cluster_spec.py",
     "clusterfile/",
     "libs/",  # cannot import a cluster
 )
@@ -27,15 +27,15 @@ BELOW_THE_SEAM = {"paths", "service", "process", "etcds", "busy_ports"}
 
 CORE = ("planning/", "applying/", "diagnosing/")
 ABOUT_PODS = {
-    "applying/chart_migration.py",
+    "applying/chart_changes.py",
     "applying/client_secrets.py",
     "diagnosing/pods/pod_blocks.py",
     "diagnosing/pods/pod_faults.py",
     "diagnosing/pods/pod_risks.py",
     "diagnosing/pods/pod_rollouts.py",
     "diagnosing/pods/pod_rules.py",
-    "planning/checks/old_chart.py",
-    "planning/commands/chart_migration.py",
+    "planning/checks/old_chart_checks.py",
+    "planning/commands/chart_migration_plan.py",
 }
 # The core hands over to those modules with these names, whatever the platform is.
 ENTRY_POINTS = {
@@ -202,7 +202,7 @@ def test_each_test_for_pods_is_refused_in_the_core_and_counted_elsewhere(source)
     [
         "attrgetter('wanted.pods')(inputs)",
         "asdict(wanted)['pods']",
-        "from etcdpilot.model.spec.pods import PodsSpec as Place",
+        "from etcdpilot.model.spec.pod_spec import PodsSpec as Place",
         "host.pod.claim",
         "wanted.abilities.machine != 'host'",
         "evidence.manager.name == 'Kubernetes'",

@@ -6,9 +6,9 @@ from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 
 from etcdpilot.hosts.connection.ssh_login import SshLogin
-from etcdpilot.hosts.interface import HostQuery
+from etcdpilot.hosts.host_interface import HostQuery
 from etcdpilot.hosts.ssh import SshHost
-from etcdpilot.model.spec.files import FileToWrite
+from etcdpilot.model.spec.host_files import FileToWrite
 from lab.hosts import Lab
 
 UNIT = """[Service]

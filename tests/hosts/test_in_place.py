@@ -11,7 +11,11 @@ from etcdpilot.model.errors import Busy, ClusterFailed, Refused
 from etcdpilot.model.plans.events import Done
 from etcdpilot.model.selection import HostsAsked
 from etcdpilot.workflows.context.over_ssh import through_hosts
-from etcdpilot.workflows.members.in_place import change_for, correct_in_place, unfinished_edits
+from etcdpilot.workflows.members.edits_in_place import (
+    change_for,
+    correct_in_place,
+    unfinished_edits,
+)
 from etcdpilot.workflows.repair.report import RepairReport
 from lab.hosts.installations.foreign_layouts import DEBIAN
 from lab.support.extent import only_long

@@ -6,7 +6,7 @@ import random
 
 import pytest
 
-from etcdpilot.hosts.data_directory.data_files import download
+from etcdpilot.hosts.data_directory.copy_scripts import download
 from lab.hosts import Host
 from lab.hosts.base import DEBIAN_11, DEBIAN_13
 from lab.hosts.company_servers import SUDO_PASSWORD, ask_for_sudo_password

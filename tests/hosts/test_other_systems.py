@@ -9,9 +9,9 @@ import pytest
 
 from etcdpilot.hosts.foreign.foreign_member import RESTART_POD
 from etcdpilot.hosts.foreign.static_pods import read_config
-from etcdpilot.hosts.interface import Binaries
+from etcdpilot.hosts.host_interface import Binaries
 from etcdpilot.model.errors import HostFailed
-from etcdpilot.model.spec.files import FileToWrite
+from etcdpilot.model.spec.host_files import FileToWrite
 from lab.hosts import Lab
 from lab.hosts.installations.own_cluster import ETCD, Site
 from lab.support.etcd_versions import all_versions

@@ -11,10 +11,10 @@ from pathlib import Path
 
 import pytest
 
-from etcdpilot.hosts.interface import Binaries
+from etcdpilot.hosts.host_interface import Binaries
 from etcdpilot.hosts.scripts import write_files
 from etcdpilot.model.errors import HostFailed
-from etcdpilot.model.spec.files import FileToWrite
+from etcdpilot.model.spec.host_files import FileToWrite
 from etcdpilot.model.state.observation import DataObservation
 from lab.hosts import Lab
 from lab.support.waits import async_until

@@ -12,8 +12,8 @@ import pytest
 
 from etcdpilot.hosts.connection.ssh_login import CONNECTION_OPTIONS
 from etcdpilot.model.errors import HostFailed
-from etcdpilot.model.spec.cluster import HostKeys
-from etcdpilot.model.spec.files import FileToWrite
+from etcdpilot.model.spec.cluster_spec import HostKeys
+from etcdpilot.model.spec.host_files import FileToWrite
 from lab.hosts import Lab
 from lab.support.waits import async_until
 from tests.hosts.over_ssh import over_ssh, question, unit_file

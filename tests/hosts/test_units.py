@@ -12,13 +12,19 @@ from datetime import UTC, datetime
 import pytest
 
 from etcdpilot.hosts.connection.ssh_login import SshLogin
-from etcdpilot.hosts.interface import Binaries, HostQuery
+from etcdpilot.hosts.host_interface import Binaries, HostQuery
 from etcdpilot.hosts.ssh import SshHost
 from etcdpilot.libs.identifiers import as_hex, cluster_id, member_id
 from etcdpilot.model.etcd.versions import Version
 from etcdpilot.model.spec.certificates import CLIENT_AUTHORITY, PEER_AUTHORITY, AuthoritySpec
-from etcdpilot.model.spec.cluster import ClusterSpec, ServiceStyle
-from etcdpilot.model.spec.files import AuthorityBundle, FileToWrite, LeafCertificate, LeafKey, Text
+from etcdpilot.model.spec.cluster_spec import ClusterSpec, ServiceStyle
+from etcdpilot.model.spec.host_files import (
+    AuthorityBundle,
+    FileToWrite,
+    LeafCertificate,
+    LeafKey,
+    Text,
+)
 from etcdpilot.model.state.observation import Marker
 from etcdpilot.pki.authority import issue, make_authority
 from etcdpilot.platforms.member_files import member_files

@@ -11,9 +11,9 @@ from typing import Any
 import pytest
 
 from etcdpilot.etcd.api.txn import Put
-from etcdpilot.etcd.client import CoreClient
+from etcdpilot.etcd.core_client import CoreClient
 from etcdpilot.etcd.sync_client import shared_loop
-from etcdpilot.hosts.data_directory.data import look_at_data
+from etcdpilot.hosts.data_directory.data_state import look_at_data
 from etcdpilot.model.etcd.answers import Access
 from etcdpilot.observing.keys.snapshot_comparison import Comparison, compared
 from etcdpilot.workflows.context import cluster_context, cluster_file

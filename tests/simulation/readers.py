@@ -7,12 +7,12 @@ from html import unescape
 import click
 
 from etcdpilot.console.documents import next_step_document
-from etcdpilot.console.selecting.endpoints import ClusterOptions, opened
+from etcdpilot.console.selecting.endpoint_selection import ClusterOptions, opened
 from etcdpilot.features.dashboard.command import dashboard, watched
 from etcdpilot.features.dashboard.news import News
 from etcdpilot.features.dashboard.pages.overview_page import findings_view
 from etcdpilot.features.dashboard.verdict_wording import verdict
-from etcdpilot.workflows.change.answers import status_of_cluster
+from etcdpilot.workflows.change.first_answers import status_of_cluster
 from lab.generators.simulate import advice
 from lab.generators.simulate.terminal import Command
 

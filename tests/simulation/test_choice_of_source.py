@@ -7,7 +7,7 @@ from unittest.mock import AsyncMock
 import pytest
 
 from etcdpilot.backups.directory_store import DirectoryStore
-from etcdpilot.backups.interface import StoreFailed
+from etcdpilot.backups.store_interface import StoreFailed
 from lab.generators.simulate.actions import bring_back, fault
 from lab.generators.simulate.consent import consent_of
 from lab.generators.simulate.copy_faults import happen

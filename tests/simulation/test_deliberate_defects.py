@@ -7,14 +7,14 @@ from typing import NamedTuple
 
 import pytest
 
-from etcdpilot.applying import failover, restore_steps, services
+from etcdpilot.applying import cluster_switch, failover, services
 from etcdpilot.model.advice import rendered
-from etcdpilot.model.reports import survivors
+from etcdpilot.model.reports import salvaged_copies
 from etcdpilot.model.selection import Selection
 from etcdpilot.planning.checks import general_checks
 from etcdpilot.planning.commands import revoke_plan
 from etcdpilot.state import consumer_records
-from etcdpilot.workflows.change import answers
+from etcdpilot.workflows.change import first_answers
 from lab.generators.simulate.drawing import Action, Sequence
 from lab.generators.simulate.replacements import replace_everywhere
 from lab.generators.simulate.sequence import FAILED, HEALTHY, live, shrink
@@ -32,7 +32,7 @@ async def nothing(*_, **__):
     pass
 
 
-def status_with_a_note(context, real=answers.brief_answers):
+def status_with_a_note(context, real=first_answers.brief_answers):
     (context.state.root / "looked").write_text("")
     return real(context)
 
@@ -52,8 +52,11 @@ DEFECTS = {
     ),
     "a recovery takes the oldest data": Defect(
         [
-            (survivors.most_advanced, lambda found: min(found, key=lambda x: x.salvaged.index)),
-            (survivors.losses, lambda *_: ()),
+            (
+                salvaged_copies.most_advanced,
+                lambda found: min(found, key=lambda x: x.salvaged.index),
+            ),
+            (salvaged_copies.losses, lambda *_: ()),
         ],
         [
             Action("stop", 1),
@@ -71,10 +74,10 @@ DEFECTS = {
     "a restore stops no member": Defect(
         [
             (services.stop_leader_last, nothing),
-            (restore_steps.require_gone, nothing),
-            (restore_steps.require_silence, nothing),
-            (restore_steps.require_none_returned, lambda *_: None),
-            (restore_steps.disable, nothing),
+            (cluster_switch.require_gone, nothing),
+            (cluster_switch.require_silence, nothing),
+            (cluster_switch.require_none_returned, lambda *_: None),
+            (cluster_switch.disable, nothing),
         ],
         [Action("restore")],
         "The data of a running member was moved",
@@ -86,7 +89,7 @@ DEFECTS = {
         Variant(consumers=True),
     ),
     "status writes": Defect(
-        [(answers.brief_answers, status_with_a_note)],
+        [(first_answers.brief_answers, status_with_a_note)],
         [Action("status")],
         "only looks, and has changed",
     ),

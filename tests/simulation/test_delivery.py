@@ -7,7 +7,7 @@ from copy import replace
 
 import yaml
 
-from etcdpilot.applying import clients
+from etcdpilot.applying import client_issuing
 from lab.generators.simulate.actions import fault
 from lab.generators.simulate.variants import HOSTS, PATRONI_HOST
 from lab.generators.simulate.world import patroni
@@ -87,7 +87,7 @@ def test_moved_files_are_announced_and_a_retired_client_is_forgotten(begin):
 
 
 def test_a_directory_that_cannot_be_written_keeps_its_date_and_stops_no_other(begin, monkeypatch):
-    def write_files(directory, *more, write=clients.write_files):
+    def write_files(directory, *more, write=client_issuing.write_files):
         if directory.name == "billing":
             raise OSError(errno.EROFS, "Read-only file system")
         write(directory, *more)
@@ -96,7 +96,7 @@ def test_a_directory_that_cannot_be_written_keeps_its_date_and_stops_no_other(be
     folder = issue(user, "billing")
     issue(user, "web", "--in-place")
     wait(user, 340)
-    monkeypatch.setattr(clients, "write_files", write_files)
+    monkeypatch.setattr(client_issuing, "write_files", write_files)
     said = must(user, UPKEEP, 1)
     assert str(folder) in said and "upkeep install" in said
     assert [each["days_left"] < 30 for each in rows(user)] == [True, False]

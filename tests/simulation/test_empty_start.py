@@ -7,8 +7,8 @@ from unittest.mock import AsyncMock
 import pytest
 
 from etcdpilot.backups.directory_store import DirectoryStore
-from etcdpilot.backups.interface import StoreFailed
-from etcdpilot.model.spec.backups import INITIAL_KEEP
+from etcdpilot.backups.store_interface import StoreFailed
+from etcdpilot.model.spec.backup_settings import INITIAL_KEEP
 from lab.generators.simulate import sharing
 from lab.generators.simulate.health import why_unhealthy
 from lab.generators.simulate.sequence import followable

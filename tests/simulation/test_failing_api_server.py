@@ -4,7 +4,7 @@ import asyncio
 
 import pytest
 
-from etcdpilot.kube.interface import KubeUnreachable
+from etcdpilot.kube.api_types import KubeUnreachable
 from lab.generators.simulate import in_pods
 from lab.generators.simulate.world.kubernetes.api import MemoryKube
 

@@ -4,7 +4,7 @@ from collections import Counter
 
 import pytest
 
-from etcdpilot.applying import space
+from etcdpilot.applying import freeing_space
 from etcdpilot.workflows.doctor import last_hour
 from etcdpilot.workflows.repair.loop import RepairLoop
 from lab.generators.simulate.actions import fault
@@ -16,7 +16,7 @@ COUNTED = {
     "diagnoses": (RepairLoop, "look"),
     "looks at a host": (MemoryHost, "look"),
     "readings of the logs": (last_hour, "read_recent_logs"),
-    "readings of a size": (space, "status_of"),
+    "readings of a size": (freeing_space, "status_of"),
     "defragmentations": (EtcdApi, "defragment"),
 }
 
@@ -74,4 +74,4 @@ def test_without_a_confirmed_compaction_the_size_must_settle(begin, calls_of_rep
     user = begin()
     fault(user, "fill", 0)
     monkeypatch.setattr(EtcdApi, "compact", only_once)
-    assert calls_of_repair(user)["readings of a size"] == (space.SAME_FOR + 1) * 3
+    assert calls_of_repair(user)["readings of a size"] == (freeing_space.SAME_FOR + 1) * 3

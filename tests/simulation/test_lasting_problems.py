@@ -5,7 +5,7 @@ import json
 from contextlib import suppress
 
 from etcdpilot.model.errors import ClusterFailed
-from etcdpilot.model.reports.maintenance import Task
+from etcdpilot.model.reports.upkeep_tasks import Task
 from etcdpilot.workflows.upkeep import maintenance_run
 from lab.generators.simulate.actions import edit, fault
 from tests.simulation.story_steps import must, wait

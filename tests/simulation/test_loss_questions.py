@@ -5,7 +5,7 @@ import re
 
 import pytest
 
-from etcdpilot.observing.keys import key_counts
+from etcdpilot.observing.keys import prefix_comparison
 from lab.generators.simulate.consent import consent_of
 from lab.generators.simulate.drawing import Action
 from lab.generators.simulate.sequence import act
@@ -62,7 +62,7 @@ def test_the_restore_of_an_older_backup_lists_the_newest_one(begin):
 
 def test_a_comparison_that_takes_too_long_is_left_to_a_command(begin, monkeypatch):
     user = after(begin(tls="off"), Action("backup save"), Action("write"))
-    monkeypatch.setattr(key_counts, "BEST_BYTES_PER_SECOND", 1)
+    monkeypatch.setattr(prefix_comparison, "BEST_BYTES_PER_SECOND", 1)
     loss = json.loads(user.type("restore latest --dry-run -o json").out)["loss"]
     (comparison,) = loss["comparisons"]
     assert comparison["counts"] is None and all(each["revision"] for each in loss["copies"])
@@ -134,7 +134,7 @@ def test_a_restore_that_ends_before_its_summary_leaves_the_tasks_to_the_next(beg
     user = after(begin(tls="off"), Action("backup save"), Action("write"))
     user.world.ledger.consent = consent_of(user.world, "restore", ("restore", "latest"), ())
     with monkeypatch.context() as patch:  # its way back stays recorded, as after a kill
-        patch.setattr("etcdpilot.workflows.change.way_back.begun", lambda _: True)
+        patch.setattr("etcdpilot.workflows.change.way_back_notice.begun", lambda _: True)
         user.type("restore latest")
     text = user.type("restore").text
     assert "Nothing to do" in text and "The revision jumped to" in text, text

@@ -6,7 +6,7 @@ from unittest.mock import AsyncMock
 import pytest
 
 from etcdpilot.backups.directory_store import DirectoryStore
-from etcdpilot.backups.interface import StoreFailed
+from etcdpilot.backups.store_interface import StoreFailed
 from etcdpilot.state.directory import StateFolder
 from etcdpilot.state.records import CLIENT_CA
 from lab.generators.simulate import sharing

@@ -8,7 +8,7 @@ import shutil
 import pytest
 import yaml
 
-from etcdpilot.model.spec.backups import INITIAL_KEEP
+from etcdpilot.model.spec.backup_settings import INITIAL_KEEP
 from lab.generators.simulate.actions import fault, lose_state
 from lab.generators.simulate.terminal import KILLED
 from lab.generators.simulate.variants import HOSTS

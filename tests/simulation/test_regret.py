@@ -3,7 +3,7 @@
 import pytest
 
 from etcdpilot.model.reports.undo_events import UndoEvent
-from etcdpilot.workflows.change import way_back
+from etcdpilot.workflows.change import way_back_notice
 from etcdpilot.workflows.repair.loop import RepairLoop
 from lab.generators.simulate.regrets import draw_regret, sequence_of
 from lab.generators.simulate.sequence import FAILED, HEALTHY, live, story
@@ -102,7 +102,7 @@ def rename_without_contents(places, old, new, real=disk.rename):
 
 
 DEFECTS = {
-    "printed no way back": (WRONG_BACKUP, way_back, "sides_to_go_back_to", lambda _: []),
+    "printed no way back": (WRONG_BACKUP, way_back_notice, "sides_to_go_back_to", lambda _: []),
     "leaves writes out": (WRONG_BACKUP, UndoEvent, "source", property(copy_that_is_behind)),
     "destroyed the last copy": (PUT_BACK, disk, "rename", rename_without_contents),
     "No copy in `backup list`": (RENAMED, disk.Disk, "visible", {}),

@@ -2,7 +2,7 @@
 
 import pytest
 
-from etcdpilot.model.state.operations import OperationKind
+from etcdpilot.model.state.unfinished_operations import OperationKind
 from etcdpilot.planning.commands.open_operations import second_exit
 from etcdpilot.state.directory import StateFolder
 from etcdpilot.state.records import IMPORTING

@@ -10,7 +10,7 @@ from typing import Any
 from cryptography import x509
 
 from etcdpilot.model.spec.certificates import AuthoritySpec, CertificateSpec, Purpose
-from etcdpilot.model.spec.pods import PodsSpec
+from etcdpilot.model.spec.pod_spec import PodsSpec
 from etcdpilot.pki.authority import Authority, issue, make_authority
 from etcdpilot.pki.private_keys import signing_hash
 

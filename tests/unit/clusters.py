@@ -10,7 +10,7 @@ from typing import Any, Literal
 from etcdpilot.model.etcd.versions import Version
 from etcdpilot.model.knowledge import Known, Unknown
 from etcdpilot.model.plans.plans import PlanningInput
-from etcdpilot.model.spec.cluster import (
+from etcdpilot.model.spec.cluster_spec import (
     Archive,
     CertificateFiles,
     ClusterSpec,

@@ -14,7 +14,7 @@ from datetime import timedelta
 from etcdpilot.model.etcd.etcd_options import available
 from etcdpilot.model.etcd.versions import Version
 from etcdpilot.model.member_refs import retired
-from etcdpilot.model.spec.files import Text
+from etcdpilot.model.spec.host_files import Text
 from etcdpilot.model.steps.member_steps import (
     AddLearner,
     PromoteLearner,

@@ -1,6 +1,6 @@
 """Builds the description of a kept copy."""
 
-from etcdpilot.model.reports.kept_copies import KeptPlace
+from etcdpilot.model.reports.unused_data import KeptPlace
 from tests.unit.data_copies import changed, data_copy
 
 

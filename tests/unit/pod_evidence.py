@@ -7,7 +7,7 @@ from typing import Any
 
 from etcdpilot.model.knowledge import Known
 from etcdpilot.model.reports.evidence import ClusterEvidence, MemberEvidence
-from etcdpilot.model.reports.pods import PodBudget, PodReport, PodsEvidence
+from etcdpilot.model.reports.pod_conditions import PodBudget, PodReport, PodsEvidence
 from etcdpilot.model.spec.pod_manager import InPods, Kubectl
 from etcdpilot.observing.pods.pod_reports import report_of
 from etcdpilot.observing.starts.log_endings import log_report

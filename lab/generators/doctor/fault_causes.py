@@ -16,8 +16,8 @@ from cryptography import x509
 from cryptography.hazmat.primitives import hashes, serialization
 from cryptography.hazmat.primitives.asymmetric import ec
 
-from etcdpilot.etcd.client import CoreClient
-from etcdpilot.etcd.errors import NotYet, OutOfSpace
+from etcdpilot.etcd.call_errors import NotYet, OutOfSpace
+from etcdpilot.etcd.core_client import CoreClient
 from etcdpilot.model.etcd.answers import Alarm, AlarmType
 from lab.support.local.raw_etcd import Pki, RawCluster, RawMember, found_binaries
 

@@ -6,7 +6,7 @@ import asyncio
 import socket
 from tempfile import TemporaryDirectory
 
-from etcdpilot.etcd.client import CoreClient
+from etcdpilot.etcd.core_client import CoreClient
 from lab.generators.field_reports.cluster import PROOF, Cluster
 from lab.generators.field_reports.situation import Asking, Cause, reported
 

@@ -7,8 +7,8 @@ import json
 import re
 from contextlib import suppress
 
-from etcdpilot.etcd.client import CoreClient
-from etcdpilot.etcd.errors import OutOfSpace
+from etcdpilot.etcd.call_errors import OutOfSpace
+from etcdpilot.etcd.core_client import CoreClient
 from lab.generators.field_reports.cluster import Cluster, Member
 from lab.generators.field_reports.situation import Asking, Cause, reported
 from lab.support.injection import inject

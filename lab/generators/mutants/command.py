@@ -34,7 +34,7 @@ TARGETS = (
     "workflows/change/gate.py",
     "workflows/repair/**/*.py",
     "planning/checks/*.py",
-    "planning/commands/corrections.py",
+    "planning/commands/member_corrections.py",
     "planning/commands/kept_backups.py",
     "backups/stream/chain_retention.py",
 )

@@ -9,7 +9,7 @@ from copy import replace
 from dataclasses import dataclass, field
 
 from etcdpilot.cli import up
-from etcdpilot.console import advice, documents, error_output, text
+from etcdpilot.console import documents, error_output, shown_advice, text
 from etcdpilot.console.changing import plan_output
 from etcdpilot.console.findings import diagnosis_output, status_output
 from etcdpilot.console.repair import repair_summary
@@ -51,7 +51,7 @@ class Documents:
 
 
 def error_document(error, call=None):
-    return error_output.document(error, advice.selection(call))
+    return error_output.document(error, shown_advice.selection(call))
 
 
 def finding_document(finding, **_):
@@ -90,12 +90,12 @@ def moves_document(repaired, _ending):
 
 
 def command_document(command):
-    return remedy_fields(Remedy(command), advice.selection())
+    return remedy_fields(Remedy(command), shown_advice.selection())
 
 
 def recipe_document(recipe):
     """Only JSON has these commands. Scripts run them, so the user does too."""
-    return advice_document(recipe, advice.selection())
+    return advice_document(recipe, shown_advice.selection())
 
 
 def advice_document(shown, selection, **_):
@@ -138,7 +138,7 @@ def record_documents(patch, stage):
         """Look the function up at each call, because a test may put a defect in its place."""
         return advice_model.rendered(*given, **named)
 
-    for module in (advice, text):
+    for module in (shown_advice, text):
         patch.setattr(module, "rendered", recording(rendered, "advice", advice_document))
     for owner, name, kind, to_document in PRINTERS:
         patch.setattr(owner, name, recording(getattr(owner, name), kind, to_document))

@@ -4,7 +4,7 @@ import random
 import re
 from copy import replace
 
-from etcdpilot.model.spec.pods import VOLUME_PATH
+from etcdpilot.model.spec.pod_spec import VOLUME_PATH
 from lab.generators.simulate.actions import failing
 from lab.generators.simulate.copies import ALL_HOSTS, VARIANTS
 from lab.generators.simulate.drawing import Action, Sequence

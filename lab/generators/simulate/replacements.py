@@ -46,7 +46,7 @@ from etcdpilot.model.etcd.versions import Version
 from etcdpilot.observing import clock
 from etcdpilot.observing.installed import adoptable_members, local_consumers, own_machine
 from etcdpilot.observing.probes import handshake, listeners
-from etcdpilot.observing.starts import data_copies, data_files, failed_starts, kept_copies
+from etcdpilot.observing.starts import data_copies, data_files, failed_starts, kept_copy_search
 from etcdpilot.pki import certificate_parser
 from etcdpilot.releases import local_binaries, timeouts
 from etcdpilot.rendering import marker, process_options
@@ -136,9 +136,9 @@ def of_etcdpilot(stage):
         failed_starts.read_data: raft_files.read_data,
         data_files.data_at: raft_files.data_at,
         data_files.entries_at: raft_files.entries_at,
-        kept_copies.read_owner: raft_files.read_owner,
-        kept_copies.read_revision: raft_files.read_revision,
-        kept_copies.fetch_kept: lambda *given: raft_files.fetch_kept(stage.world, *given),
+        kept_copy_search.read_owner: raft_files.read_owner,
+        kept_copy_search.read_revision: raft_files.read_revision,
+        kept_copy_search.fetch_kept: lambda *given: raft_files.fetch_kept(stage.world, *given),
         ssh.SshHost: type("SshHost", (MemoryHost,), {"__init__": on_network(stage, MemoryHost)}),
         remote_machine.SshThread: lambda: InlineSshThread(stage.world),
         own_machine.serves: lambda *given: stage.network.serves(*given),

@@ -12,7 +12,7 @@ from typing import Any
 import trustme
 import yaml
 
-from etcdpilot.model.spec.pods import CLUSTER_LABEL, GROUP
+from etcdpilot.model.spec.pod_spec import CLUSTER_LABEL, GROUP
 from lab.hosts.kubernetes.namespaces import Namespace
 from lab.support.local.s3_server import KEY, SECRET, s3_server
 from lab.support.paths import ROOT

@@ -17,7 +17,7 @@ from urllib.parse import urlencode, urlsplit
 
 import yaml
 
-from etcdpilot.model.spec.pods import GROUP
+from etcdpilot.model.spec.pod_spec import GROUP
 from etcdpilot.model.spec.resources import VERSION
 from lab.hosts.kubernetes.cluster import PATIENCE
 from lab.hosts.laboratory import Lab

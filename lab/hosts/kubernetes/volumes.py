@@ -16,7 +16,7 @@ from pathlib import Path
 from typing import Any
 
 from etcdpilot.kube.api_factory import open_api
-from etcdpilot.kube.interface import CLAIM, VOLUME, KubeConflict, KubeKind
+from etcdpilot.kube.api_types import CLAIM, VOLUME, KubeConflict, KubeKind
 from lab.hosts import ledger
 
 PROVISIONER = "lab.invalid/volumes"

@@ -8,8 +8,8 @@ from contextlib import suppress
 
 import pytest
 
-from etcdpilot.etcd.client import CoreClient
-from etcdpilot.etcd.errors import EtcdError
+from etcdpilot.etcd.call_errors import EtcdError
+from etcdpilot.etcd.core_client import CoreClient
 from etcdpilot.etcd.transport.channels import Tls
 from etcdpilot.libs.key_value import KeyValue
 from lab.support.local.raw_etcd import RawCluster, usual_binaries

@@ -12,7 +12,7 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from etcdpilot.etcd.api.txn import Delete, Put
-from etcdpilot.etcd.client import CoreClient
+from etcdpilot.etcd.core_client import CoreClient
 from lab.support.local.raw_etcd import Binaries, RawCluster
 
 

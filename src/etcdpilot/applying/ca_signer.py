@@ -13,7 +13,7 @@ from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import SpecError
 from etcdpilot.model.plans.plans import Plan
 from etcdpilot.model.spec.certificates import CertificateSpec, KeyKind
-from etcdpilot.model.spec.cluster import ClusterSpec
+from etcdpilot.model.spec.cluster_spec import ClusterSpec
 from etcdpilot.model.spec.issuers import KEY_IS_OUTSIDE, Signer
 from etcdpilot.model.spec.users import ROOT
 from etcdpilot.model.steps.certificate_steps import AdvanceCaRotation

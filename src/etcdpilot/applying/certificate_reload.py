@@ -15,7 +15,7 @@ from etcdpilot.hosts.concurrency import gather_all
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import ClusterFailed
 from etcdpilot.model.reports.handshakes import Handshake, HandshakeOutcome
-from etcdpilot.model.spec.files import FileToWrite
+from etcdpilot.model.spec.host_files import FileToWrite
 from etcdpilot.observing.probes.handshake import HandshakeTarget, shake_hands
 from etcdpilot.rendering.certificate_files import peer_authority
 

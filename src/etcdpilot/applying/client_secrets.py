@@ -9,7 +9,7 @@ from etcdpilot.hosts.secret_host import SecretHost
 from etcdpilot.model.advice import Remedy
 from etcdpilot.model.errors import HostFailed
 from etcdpilot.model.spec.consumers import ConsumerSpec
-from etcdpilot.model.spec.files import FileToWrite
+from etcdpilot.model.spec.host_files import FileToWrite
 from etcdpilot.observing.clock import until
 from etcdpilot.rendering.consumer_connections import ConsumerAccess, settings_in_secret
 

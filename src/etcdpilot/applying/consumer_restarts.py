@@ -1,9 +1,9 @@
 """Carries out the consumers' steps of a restore or a rebuild. The last one completes it."""
 
-from etcdpilot.applying import consumers, patroni_restart
+from etcdpilot.applying import consumer_updates, patroni_restart
+from etcdpilot.applying.cluster_switch import complete
 from etcdpilot.applying.consumer_checks import RESTARTED_SECONDS
 from etcdpilot.applying.context import StepContext
-from etcdpilot.applying.restore_steps import complete
 from etcdpilot.model.advice import Remedy
 from etcdpilot.model.errors import ClusterFailed, HostFailed
 from etcdpilot.model.steps.consumer_steps import HoldPatroni, RestartConsumer, RestartPatroni
@@ -21,8 +21,8 @@ async def carry_out(
         case RestartPatroni():
             await restart_patroni(step, context)
         case RestartConsumer():
-            with consumers.leaving_on_failure(step.update.consumer, context):
-                await consumers.update(step.update, context, RESTARTED_SECONDS)
+            with consumer_updates.leaving_on_failure(step.update.consumer, context):
+                await consumer_updates.update(step.update, context, RESTARTED_SECONDS)
     restore = unfinished(context.state)
     if step.ends_restore and restore is not None and context.is_proven:
         complete(restore, context)

@@ -8,9 +8,9 @@ from dataclasses import dataclass, field
 from typing import TYPE_CHECKING
 
 from etcdpilot.applying.host_lock import HeldLock
-from etcdpilot.backups.interface import SnapshotStore
-from etcdpilot.drivers.interface import Driver
-from etcdpilot.drivers.registry import driver_of
+from etcdpilot.backups.store_interface import SnapshotStore
+from etcdpilot.drivers.driver_interface import Driver
+from etcdpilot.drivers.driver_registry import driver_of
 from etcdpilot.etcd.cluster_connection import ClusterConnection
 from etcdpilot.hosts.cluster_hosts import ClusterHosts
 from etcdpilot.model.corrections import MemberCorrection
@@ -19,10 +19,10 @@ from etcdpilot.model.etcd.versions import Version
 from etcdpilot.model.knowledge import Known
 from etcdpilot.model.plans.agreement import ComparedVoters
 from etcdpilot.model.plans.plans import PlannedStep
-from etcdpilot.model.spec.backups import StoreSpec
-from etcdpilot.model.spec.cluster import ClusterSpec
+from etcdpilot.model.spec.backup_settings import StoreSpec
+from etcdpilot.model.spec.cluster_spec import ClusterSpec
 from etcdpilot.model.spec.consumers import ConsumerSpec
-from etcdpilot.model.spec.files import FileToWrite
+from etcdpilot.model.spec.host_files import FileToWrite
 from etcdpilot.model.state.installed import InstalledMember
 from etcdpilot.model.state.locks import Progress
 from etcdpilot.model.state.membership import Membership
@@ -34,7 +34,7 @@ from etcdpilot.model.steps.steps import Step
 from etcdpilot.observing.clock import Clock
 from etcdpilot.observing.members.member_status import ask, patience_with
 from etcdpilot.observing.members.signs import membership
-from etcdpilot.observing.recorded_state import open_connection
+from etcdpilot.observing.state_reading import open_connection
 from etcdpilot.state.directory import LockedState
 from etcdpilot.state.journal import Journal
 from etcdpilot.state.records import IDENTITY, ROLLOUT, Identity

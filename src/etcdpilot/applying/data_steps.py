@@ -7,8 +7,8 @@ from copy import replace
 from pathlib import Path
 
 from etcdpilot.applying.context import StepContext
-from etcdpilot.applying.data import time_suffix
-from etcdpilot.applying.restored_auth import write_with_auth
+from etcdpilot.applying.data_renaming import time_suffix
+from etcdpilot.applying.snapshot_auth import write_with_auth
 from etcdpilot.drivers.data_place import DataPlace
 from etcdpilot.files.atomic_writes import writing
 from etcdpilot.hosts.concurrency import gather_all

@@ -8,7 +8,7 @@ from typing import Protocol
 from etcdpilot.model.errors import EtcdpilotError, LockLost, StalePlanError
 from etcdpilot.model.plans import events
 from etcdpilot.model.plans.plans import Plan, PlannedStep
-from etcdpilot.model.plans.runs import out_of_service
+from etcdpilot.model.plans.run_records import out_of_service
 from etcdpilot.model.state.locks import Progress
 from etcdpilot.model.state.membership import Membership
 from etcdpilot.model.steps.step_facts import Trait

@@ -5,20 +5,20 @@ from contextlib import suppress
 from typing import assert_never
 
 from etcdpilot.applying import (
-    certificates,
-    clients,
-    consumers,
-    data,
+    certificate_issuing,
+    changing_users,
+    client_issuing,
+    consumer_updates,
+    data_renaming,
     failover,
-    files,
+    file_writing,
+    installing,
     late_comparison,
     members,
     peer_probe,
     rollout_watch,
-    rotation,
+    rotating,
     services,
-    users,
-    versions,
 )
 from etcdpilot.applying.context import StepContext
 from etcdpilot.applying.new_services import try_services
@@ -202,19 +202,19 @@ class StepExecutor(StepContext):
         """Return the coroutine that carries out this kind of step."""
         match step:
             case CreateAuthorities():
-                return certificates.make_authorities(step, self)
+                return certificate_issuing.make_authorities(step, self)
             case IssueOperatorCertificate():
-                return rotation.issue_operator(self)
+                return rotating.issue_operator(self)
             case AdvanceCaRotation():
-                return rotation.advance(step, self)
+                return rotating.advance(step, self)
             case RevokeCertificates():
-                from etcdpilot.applying.revocations import revoke
+                from etcdpilot.applying.revoking import revoke
 
                 return revoke(step, self)
             case InstallBinaries():
-                return versions.install(step, self)
+                return installing.install(step, self)
             case WriteFiles():
-                return files.write(step, self)
+                return file_writing.write(step, self)
             case EnableServices():
                 return services.enable(step, self)
             case StartMembers():
@@ -234,15 +234,15 @@ class StepExecutor(StepContext):
             case StopAndDisable():
                 return services.stop_and_disable(step, self)
             case RenameData():
-                return data.rename_data(step, self)
+                return data_renaming.rename_data(step, self)
             case FreeHosts():
-                return data.free(step, self)
+                return data_renaming.free(step, self)
             case MoveDataAside():
-                return data.move_aside(step, self)
+                return data_renaming.move_aside(step, self)
             case KeepCopy():
-                return data.keep_copy(step, self)
+                return data_renaming.keep_copy(step, self)
             case MoveData():
-                return data.move(step, self)
+                return data_renaming.move(step, self)
             case MoveLeader():
                 return members.move_leader(step, self)
             case ProbePeer():
@@ -264,7 +264,7 @@ class StepExecutor(StepContext):
             case _ if isinstance(step, SpaceStep):
                 return self.space_work(step)
             case RecordCorrections() | RenewInPlace() | EmptyMembers() | CorrectMembers():
-                from etcdpilot.applying.corrections import change_in_place
+                from etcdpilot.applying.correcting_members import change_in_place
 
                 return change_in_place(step, self)
             case _ if isinstance(step, RejoinStep):
@@ -276,7 +276,7 @@ class StepExecutor(StepContext):
 
                 return change_nodes(step, self)
             case TryAlias() | CopyTokenKey() | SwitchService() | RetireOldPod():
-                from etcdpilot.applying.chart_migration import ChartChanges
+                from etcdpilot.applying.chart_changes import ChartChanges
 
                 return ChartChanges(self).carry_out(step)
             case StartTimers():
@@ -284,9 +284,9 @@ class StepExecutor(StepContext):
             case StopTimers():
                 return services.stop_timers(step, self)
             case UpdateConsumer():
-                return consumers.update(step, self)
+                return consumer_updates.update(step, self)
             case UpdateKubeadm():
-                return consumers.update_kubeadm(step, self)
+                return consumer_updates.update_kubeadm(step, self)
             case PauseFailover():
                 return failover.pause(step, self)
             case ResumeFailover():
@@ -296,9 +296,9 @@ class StepExecutor(StepContext):
 
                 return carry_out(step, self)
             case RenewClients():
-                return clients.renew_clients(step, self)
+                return client_issuing.renew_clients(step, self)
             case _ if isinstance(step, UserStep):
-                return users.change_users(step, self)
+                return changing_users.change_users(step, self)
             case _:
                 assert_never(step)
 
@@ -328,43 +328,43 @@ class StepExecutor(StepContext):
 
     def restore_work(self, step: StartMembers | RestoreStep) -> Awaitable[None]:
         """Return the coroutine that carries out this step of a restore."""
-        from etcdpilot.applying import data_steps, restore_steps
+        from etcdpilot.applying import cluster_switch, data_steps
 
         match step:
             case PrepareData():
-                return data_steps.prepare_data(step, restore_steps.recorded_restore(self), self)
+                return data_steps.prepare_data(step, cluster_switch.recorded_restore(self), self)
             case KeepDeletedFiles():
-                return restore_steps.keep_deleted_files(step, self)
+                return cluster_switch.keep_deleted_files(step, self)
             case SwitchToRestoredCluster():
-                return restore_steps.switch_to_restored_cluster(step, self)
+                return cluster_switch.switch_to_restored_cluster(step, self)
             case BlockStarts():
                 return data_steps.block_in_turn(data_steps.places_of(step.members, self))
             case ActivateRestoredData():
                 places = data_steps.places_of(step.members, self)
-                return data_steps.swap_all(places, restore_steps.recorded_restore(self).mark)
+                return data_steps.swap_all(places, cluster_switch.recorded_restore(self).mark)
             case StartMembers():
-                return restore_steps.start_restored(step, self)
+                return cluster_switch.start_restored(step, self)
             case CancelRestore():
-                return restore_steps.cancel(step, self)
+                return cluster_switch.cancel(step, self)
             case ProveRestored():
-                return restore_steps.prove_restored(step, self)
+                return cluster_switch.prove_restored(step, self)
             case _:
                 assert_never(step)
 
     def space_work(self, step: SpaceStep) -> Awaitable[None]:
         """Return the coroutine for a compaction, a defragmentation, a disarm or a test write."""
-        from etcdpilot.applying import space
+        from etcdpilot.applying import freeing_space
 
         match step:
             case CompactHistory():
-                return space.compact(step, self)
+                return freeing_space.compact(step, self)
             case DefragmentMember():
-                return space.defragment(step, self)
+                return freeing_space.defragment(step, self)
             case DisarmCorrupt():
-                return space.disarm_corrupt(self)
+                return freeing_space.disarm_corrupt(self)
             case DisarmNoSpace():
-                return space.disarm(step, self)
+                return freeing_space.disarm(step, self)
             case ProveWrite():
-                return space.prove_write(self)
+                return freeing_space.prove_write(self)
             case _:
                 assert_never(step)

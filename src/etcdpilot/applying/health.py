@@ -7,9 +7,9 @@ hold the same data. The key has a lease, so that an interrupted check leaves not
 from collections.abc import Sequence
 from contextlib import suppress
 
-from etcdpilot.etcd.client import CoreClient
+from etcdpilot.etcd.call_errors import Denied
 from etcdpilot.etcd.cluster_connection import ClusterConnection
-from etcdpilot.etcd.errors import Denied
+from etcdpilot.etcd.core_client import CoreClient
 from etcdpilot.model.advice import Advice
 from etcdpilot.model.errors import ClusterFailed
 from etcdpilot.model.etcd.answers import AlarmType

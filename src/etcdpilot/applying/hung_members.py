@@ -14,7 +14,7 @@ from etcdpilot.model.state.member_state import Port
 from etcdpilot.model.state.observation import HostObservation
 from etcdpilot.observing.members.suspension import stands_still
 from etcdpilot.observing.probes.ports import ask_peer
-from etcdpilot.platforms.registry import platform_of
+from etcdpilot.platforms.platform_registry import platform_of
 
 FROZEN_SECONDS = 8.0
 STUCK_SECONDS = 30.0

@@ -1,7 +1,7 @@
 """Lets a learner vote only if the voters are known to have the same keys.
 
 Every promotion asks `model/plans/agreement.py`. The digests come from the gate, or are read while
-the learner fills (`workflows/change/late_comparison.py` says when). If they do not settle the
+the learner fills (`workflows/change/comparison_timing.py` says when). If they do not settle the
 question, or an earlier plan has added the learner, nobody knows whom it has copied. Then its own
 keys are compared with those of the voters.
 """

@@ -9,8 +9,8 @@ from functools import partial
 from typing import TYPE_CHECKING
 
 from etcdpilot.applying.waits import answers, time_for_data
+from etcdpilot.etcd.call_errors import NotYet, Rejected, Unavailable, UnknownOutcome
 from etcdpilot.etcd.cluster_connection import ClusterConnection
-from etcdpilot.etcd.errors import NotYet, Rejected, Unavailable, UnknownOutcome
 from etcdpilot.libs.identifiers import as_hex
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import ClusterFailed, Refused, StalePlanError

@@ -8,7 +8,7 @@ from etcdpilot.hosts.concurrency import gather_all
 from etcdpilot.hosts.setup.service_trial import service_problem
 from etcdpilot.model.errors import ClusterFailed, HostFailed
 from etcdpilot.model.sentences import listed
-from etcdpilot.model.spec.files import FileToWrite
+from etcdpilot.model.spec.host_files import FileToWrite
 from etcdpilot.model.steps.adoption_steps import TryServices
 from etcdpilot.rendering.guard import guard_path
 from etcdpilot.rendering.options import initial_cluster, member_options

@@ -14,7 +14,7 @@ from etcdpilot.model.etcd.releases import LAST_OF_OLD
 from etcdpilot.model.etcd.versions import Version
 from etcdpilot.model.knowledge import Known
 from etcdpilot.model.sentences import listed
-from etcdpilot.model.spec.cluster import ClusterSpec, Directory
+from etcdpilot.model.spec.cluster_spec import ClusterSpec, Directory
 from etcdpilot.observing.clock import until
 from etcdpilot.observing.members.etcd_users import ask_whether_enabled
 from etcdpilot.observing.members.member_status import ask

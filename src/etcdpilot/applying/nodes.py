@@ -4,9 +4,9 @@ from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass, field
 from functools import partial
 
+from etcdpilot.applying.cluster_switch import complete
 from etcdpilot.applying.context import StepContext
-from etcdpilot.applying.restore_steps import complete
-from etcdpilot.applying.rotation import read_again
+from etcdpilot.applying.rotating import read_again
 from etcdpilot.hosts.concurrency import gather_all
 from etcdpilot.hosts.foreign import static_pods
 from etcdpilot.hosts.foreign.foreign_member import ForeignMember
@@ -15,7 +15,7 @@ from etcdpilot.model.advice import Command, Remedy, ShellSyntax
 from etcdpilot.model.errors import ClusterFailed, HostFailed
 from etcdpilot.model.sentences import listed
 from etcdpilot.model.spec import kubeadm
-from etcdpilot.model.spec.files import FileToWrite
+from etcdpilot.model.spec.host_files import FileToWrite
 from etcdpilot.model.spec.managers import Kubeadm
 from etcdpilot.model.state.installed import InstalledMember
 from etcdpilot.model.state.locks import printable

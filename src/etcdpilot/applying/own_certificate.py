@@ -3,8 +3,8 @@
 import asyncio
 from typing import TYPE_CHECKING
 
+from etcdpilot.etcd.call_errors import EtcdError
 from etcdpilot.etcd.cluster_connection import ClusterConnection, TlsCredentials
-from etcdpilot.etcd.errors import EtcdError
 from etcdpilot.etcd.transport.probe_deadlines import scaled
 from etcdpilot.hosts.concurrency import cancel_all
 from etcdpilot.model.errors import ClusterFailed

@@ -10,7 +10,7 @@ from contextlib import AbstractContextManager, suppress
 from copy import replace
 from dataclasses import dataclass
 
-from etcdpilot.applying import consumers, failover
+from etcdpilot.applying import consumer_updates, failover
 from etcdpilot.applying.consumer_checks import RESTARTED_SECONDS, check_since, lasting_failure
 from etcdpilot.applying.context import StepContext
 from etcdpilot.applying.patroni_keys import delete_leadership, read_keys, set_pause
@@ -320,7 +320,7 @@ class Restart:
         for update in self.updates:
             if update.consumer in titles:
                 with self.leaving(update.consumer):
-                    await consumers.update(replace(update, reloads=False), self.context)
+                    await consumer_updates.update(replace(update, reloads=False), self.context)
 
     async def start(self, title: str) -> int:
         """Start or restart Patroni on one host. Return the time on that host before it."""
@@ -373,4 +373,4 @@ class Restart:
             note_outcome(self.context.state, title)
 
     def leaving(self, title: str) -> AbstractContextManager[None]:
-        return consumers.leaving_on_failure(title, self.context)
+        return consumer_updates.leaving_on_failure(title, self.context)

@@ -13,7 +13,7 @@ from pathlib import Path
 from msgspec import Struct
 
 from etcdpilot.applying.ca_signer import PROBE_LIFETIME
-from etcdpilot.applying.certificates import issuer_of
+from etcdpilot.applying.certificate_issuing import issuer_of
 from etcdpilot.applying.context import StepContext
 from etcdpilot.applying.trust import written_pair
 from etcdpilot.etcd.cluster_connection import speaks_tls

@@ -6,7 +6,7 @@ from dataclasses import dataclass
 from etcdpilot.applying.services import leaders
 from etcdpilot.backups.member_comparison import hash_of_member
 from etcdpilot.etcd.cluster_connection import ClusterConnection
-from etcdpilot.libs.snapshot.values import KeysHash
+from etcdpilot.libs.snapshot.snapshot_values import KeysHash
 from etcdpilot.model.errors import ClusterFailed
 from etcdpilot.model.etcd.comparison import is_quick_to_hash
 from etcdpilot.model.etcd.space import seconds_for

@@ -20,7 +20,7 @@ from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import PLAN_AGAIN, ClusterFailed, HostFailed, StalePlanError
 from etcdpilot.model.etcd.versions import Version
 from etcdpilot.model.knowledge import Known
-from etcdpilot.model.spec.files import FileToWrite, Text
+from etcdpilot.model.spec.host_files import FileToWrite, Text
 from etcdpilot.model.state.rollout import CORRECT_OR_RETRY, ChangedMember, PreviousFile
 from etcdpilot.model.steps.steps import WriteFiles
 from etcdpilot.observing.members.member_status import ask_only

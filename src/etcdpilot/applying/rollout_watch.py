@@ -13,15 +13,15 @@ from etcdpilot.applying.rollback import require_others_running, roll_back_all
 from etcdpilot.hosts.concurrency import gather_all
 from etcdpilot.model.errors import HostFailed, SpecError
 from etcdpilot.model.sentences import listed
-from etcdpilot.model.spec.cluster import ClusterSpec
+from etcdpilot.model.spec.cluster_spec import ClusterSpec
 from etcdpilot.model.spec.rollout_watch_time import WATCH_VARIABLE, parse_watch
 from etcdpilot.model.state.observation import HostObservation
 from etcdpilot.model.state.rollout import ChangedMember, digest_of
 from etcdpilot.model.steps.member_steps import StartLearner
 from etcdpilot.model.steps.steps import Step, changes_running_member
 from etcdpilot.observing.starts.service_states import why_not_running
-from etcdpilot.platforms.interface import Platform
-from etcdpilot.platforms.registry import platform_of
+from etcdpilot.platforms.platform_interface import Platform
+from etcdpilot.platforms.platform_registry import platform_of
 
 LOOK_EVERY = 1.0
 NO_PROCESS = "none"

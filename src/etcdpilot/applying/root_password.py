@@ -5,8 +5,8 @@ from datetime import datetime, timedelta
 from typing import TYPE_CHECKING
 
 from etcdpilot.applying.waits import answers, time_for_data
+from etcdpilot.etcd.call_errors import Denied
 from etcdpilot.etcd.cluster_connection import ClusterConnection, TlsCredentials
-from etcdpilot.etcd.errors import Denied
 from etcdpilot.hosts.concurrency import gather_all
 from etcdpilot.hosts.setup.stand_in_run import StandIn
 from etcdpilot.model.advice import Command, Remedy

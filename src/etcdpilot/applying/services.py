@@ -30,7 +30,7 @@ from etcdpilot.model.steps.steps import (
 from etcdpilot.model.steps.timer_steps import StartTimers, StopTimers
 from etcdpilot.observing.members.member_status import ask
 from etcdpilot.observing.members.suspension import note_suspension
-from etcdpilot.platforms.registry import platform_of
+from etcdpilot.platforms.platform_registry import platform_of
 from etcdpilot.rendering.schedule import script_path
 
 SeenHosts = Mapping[str, HostObservation] | None

@@ -23,7 +23,7 @@ from etcdpilot.model.spec.users import ROOT
 from etcdpilot.model.state.rotation import RotationPhase
 from etcdpilot.observing.clock import until
 from etcdpilot.observing.probes.handshake import ClientPair, HandshakeTarget, shake_hands
-from etcdpilot.observing.recorded_state import authority, trusted
+from etcdpilot.observing.state_reading import authority, trusted
 from etcdpilot.rendering.certificate_files import client_authority, peer_authority
 from etcdpilot.rendering.security import tls_options
 from etcdpilot.state.record_types import Family

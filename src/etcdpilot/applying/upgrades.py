@@ -12,7 +12,7 @@ from etcdpilot.backups.saving import save_to_store
 from etcdpilot.backups.second_store import with_copy
 from etcdpilot.backups.source_member import choose_source
 from etcdpilot.backups.v2_backups import v2_exporter
-from etcdpilot.etcd.errors import Rejected
+from etcdpilot.etcd.call_errors import Rejected
 from etcdpilot.files.atomic_writes import writing
 from etcdpilot.files.scratch import scratch_folder
 from etcdpilot.libs.identifiers import as_hex
@@ -26,8 +26,8 @@ from etcdpilot.model.etcd.versions import Version
 from etcdpilot.model.knowledge import Known
 from etcdpilot.model.member_refs import earlier
 from etcdpilot.model.sentences import listed
-from etcdpilot.model.spec.backups import LastBackup, StoreSpec
-from etcdpilot.model.spec.cluster import Directory
+from etcdpilot.model.spec.backup_settings import LastBackup, StoreSpec
+from etcdpilot.model.spec.cluster_spec import Directory
 from etcdpilot.model.steps.release_steps import (
     CheckStoredMembership,
     EnableDowngrade,

@@ -3,7 +3,7 @@
 from copy import replace
 from typing import TYPE_CHECKING
 
-from etcdpilot.drivers.registry import driver_of
+from etcdpilot.drivers.driver_registry import driver_of
 from etcdpilot.files.atomic_writes import write_private
 from etcdpilot.files.permissions import make_private_directory
 from etcdpilot.hosts.cluster_hosts import ClusterHosts
@@ -12,7 +12,7 @@ from etcdpilot.model.errors import ClusterFailed
 from etcdpilot.model.etcd.v2_summary import digest_of
 from etcdpilot.model.knowledge import Absent, Known, Unknown
 from etcdpilot.model.sentences import quoted
-from etcdpilot.model.spec.cluster import ClusterSpec, Directory
+from etcdpilot.model.spec.cluster_spec import ClusterSpec, Directory
 from etcdpilot.model.state.restore_record import Restore
 from etcdpilot.model.steps.release_steps import DropV2Store
 from etcdpilot.observing.clock import Clock

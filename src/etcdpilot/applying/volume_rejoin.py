@@ -8,8 +8,8 @@ from collections.abc import Awaitable, Callable
 from contextlib import suppress
 
 from etcdpilot.applying.context import StepContext
-from etcdpilot.etcd.client import CoreClient
-from etcdpilot.etcd.errors import NotFound, NotYet, Unavailable, UnknownOutcome
+from etcdpilot.etcd.call_errors import NotFound, NotYet, Unavailable, UnknownOutcome
+from etcdpilot.etcd.core_client import CoreClient
 from etcdpilot.libs.salvage.new_member import empty_wal
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import HostFailed, StalePlanError

@@ -29,7 +29,10 @@ from pathlib import Path
 from msgspec import Struct, field
 
 from etcdpilot.backups.directory_store import looks_unmounted
-from etcdpilot.backups.interface import (
+from etcdpilot.backups.keyring import authenticity_of
+from etcdpilot.backups.lineage import Attribution, Lineage, timeline_of
+from etcdpilot.backups.staged_backup import draft_in
+from etcdpilot.backups.store_interface import (
     AlreadyThere,
     FileArchived,
     FileLocked,
@@ -41,12 +44,9 @@ from etcdpilot.backups.interface import (
     files_in,
     read_all,
 )
-from etcdpilot.backups.keyring import authenticity_of
-from etcdpilot.backups.lineage import Attribution, Lineage, timeline_of
-from etcdpilot.backups.staged_backup import draft_in
 from etcdpilot.files.atomic_writes import writing
 from etcdpilot.libs.snapshot.origins import StateLabel
-from etcdpilot.libs.snapshot.values import (
+from etcdpilot.libs.snapshot.snapshot_values import (
     ENCRYPTED_FORMAT,
     SEALED,
     V2_ENDING,

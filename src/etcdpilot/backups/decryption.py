@@ -11,7 +11,7 @@ from pathlib import Path
 from etcdpilot.libs.archives.extractor import require_room
 from etcdpilot.libs.envelope.age_keys import AgeIdentity
 from etcdpilot.libs.envelope.sealed_streams import PIECE, NotOpened, WrongKey, decrypt, unseal
-from etcdpilot.libs.snapshot.values import Manifest
+from etcdpilot.libs.snapshot.snapshot_values import Manifest
 
 PASSPHRASE = b"age-encryption.org/v1\n-> scrypt "
 

@@ -17,7 +17,8 @@ from contextlib import ExitStack, contextmanager, suppress
 from pathlib import Path
 from typing import IO
 
-from etcdpilot.backups.interface import (
+from etcdpilot.backups.keyring import Keyring
+from etcdpilot.backups.store_interface import (
     CHUNK,
     AlreadyThere,
     FileUnreadable,
@@ -29,7 +30,6 @@ from etcdpilot.backups.interface import (
     StoreFailed,
     require_name,
 )
-from etcdpilot.backups.keyring import Keyring
 from etcdpilot.files.atomic_writes import NO_ROOM
 from etcdpilot.files.file_locks import open_handle, try_lock
 from etcdpilot.files.permissions import is_trusted, make_directory

@@ -10,19 +10,19 @@ from functools import partial
 from msgspec import Struct
 
 from etcdpilot.backups.catalogue import keep_backup
-from etcdpilot.backups.interface import SnapshotStore
 from etcdpilot.backups.member_comparison import compared_with
 from etcdpilot.backups.saving import Saved, count_offline, new_manifest
 from etcdpilot.backups.source_member import ANSWER_SECONDS
 from etcdpilot.backups.staged_backup import drafts_in
 from etcdpilot.backups.state_labels import with_origin
+from etcdpilot.backups.store_interface import SnapshotStore
 from etcdpilot.etcd.cluster_connection import ClusterConnection
-from etcdpilot.hosts.interface import Host
+from etcdpilot.hosts.host_interface import Host
 from etcdpilot.hosts.scripts.timer_snapshots import Listed, Receiver
-from etcdpilot.libs.snapshot.values import Expected, Manifest
+from etcdpilot.libs.snapshot.snapshot_values import Expected, Manifest
 from etcdpilot.libs.snapshot.verify import verify
 from etcdpilot.model.errors import ClusterFailed, HostFailed
-from etcdpilot.model.spec.cluster import MemberSpec
+from etcdpilot.model.spec.cluster_spec import MemberSpec
 from etcdpilot.model.state.generations import Outdatedness
 from etcdpilot.model.state.restore_record import Former
 from etcdpilot.model.units import time_text

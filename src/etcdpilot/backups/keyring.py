@@ -22,11 +22,11 @@ import msgspec
 from msgspec import Struct
 
 from etcdpilot.files.user_files import read_text
-from etcdpilot.libs.snapshot.values import Manifest, Signature
+from etcdpilot.libs.snapshot.snapshot_values import Manifest, Signature
 from etcdpilot.model.errors import SpecError
 from etcdpilot.model.inputs import DECRYPTION_KEY
-from etcdpilot.model.spec.backups import BackupKeys
-from etcdpilot.model.spec.cluster import ClusterSpec
+from etcdpilot.model.spec.backup_settings import BackupKeys
+from etcdpilot.model.spec.cluster_spec import ClusterSpec
 from etcdpilot.model.state.generations import Outdatedness, Settings
 from etcdpilot.state.directory import LockedState, StateFolder
 from etcdpilot.state.lock import locked

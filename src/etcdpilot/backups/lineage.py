@@ -18,7 +18,7 @@ from msgspec import Struct, field
 
 from etcdpilot.libs.identifiers import as_hex
 from etcdpilot.libs.snapshot.origins import TimelineEnd
-from etcdpilot.libs.snapshot.values import Manifest
+from etcdpilot.libs.snapshot.snapshot_values import Manifest
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import NamedRefusal, SpecError
 from etcdpilot.model.etcd.revisions import BUMP, UNSEEN_BUMP

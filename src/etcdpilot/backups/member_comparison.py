@@ -12,14 +12,14 @@ from pathlib import Path
 from typing import TYPE_CHECKING
 
 from etcdpilot.backups.source_member import ANSWER_SECONDS
-from etcdpilot.etcd.errors import Compacted
+from etcdpilot.etcd.call_errors import Compacted
 from etcdpilot.libs.key_value import KeyValue
 from etcdpilot.libs.snapshot.arrival import Arrival
 from etcdpilot.libs.snapshot.bbolt import BoltFile
+from etcdpilot.libs.snapshot.key_records import is_tombstone, key_of, key_value, revision_of
 from etcdpilot.libs.snapshot.key_table import key_table
 from etcdpilot.libs.snapshot.mvcc import read_revisions, records
-from etcdpilot.libs.snapshot.records import is_tombstone, key_of, key_value, revision_of
-from etcdpilot.libs.snapshot.values import (
+from etcdpilot.libs.snapshot.snapshot_values import (
     Expected,
     Fault,
     FaultKind,
@@ -35,7 +35,7 @@ from etcdpilot.model.etcd.comparison import is_quick_to_hash
 from etcdpilot.observing.probes.served_records import served_records
 
 if TYPE_CHECKING:
-    from etcdpilot.etcd.client import CoreClient
+    from etcdpilot.etcd.core_client import CoreClient
 
 CALL_SECONDS = 60.0
 SPREAD, NEWEST = 64, 16  # records of a sample: from all revisions, and from the last ones

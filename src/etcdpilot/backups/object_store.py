@@ -18,21 +18,6 @@ from pathlib import Path
 from typing import Any
 from urllib.parse import urlsplit
 
-from etcdpilot.backups.interface import (
-    CHUNK,
-    REHYDRATE,
-    AlreadyThere,
-    FileArchived,
-    FileLocked,
-    FileUnreadable,
-    NoBucket,
-    NotThere,
-    Protection,
-    SnapshotStore,
-    StoredFile,
-    StoreFailed,
-    require_name,
-)
 from etcdpilot.backups.keyring import Keyring
 from etcdpilot.backups.providers import (
     AMAZON,
@@ -50,6 +35,21 @@ from etcdpilot.backups.store_failures import (
     VAGUE,
     StoreTrouble,
     judge,
+)
+from etcdpilot.backups.store_interface import (
+    CHUNK,
+    REHYDRATE,
+    AlreadyThere,
+    FileArchived,
+    FileLocked,
+    FileUnreadable,
+    NoBucket,
+    NotThere,
+    Protection,
+    SnapshotStore,
+    StoredFile,
+    StoreFailed,
+    require_name,
 )
 from etcdpilot.files.user_files import read_pem
 from etcdpilot.model.errors import EtcdpilotError, MissingExtra, SpecError

@@ -28,11 +28,11 @@ from etcdpilot.libs.archives.formats import (
 )
 from etcdpilot.libs.salvage.places import data_below, find_places, unread_wal_notes
 from etcdpilot.libs.salvage.results import Salvage, Unsalvageable
+from etcdpilot.libs.snapshot.snapshot_values import Fault, FaultKind, Manifest, Verdict
 from etcdpilot.libs.snapshot.trailer import size_before_text
-from etcdpilot.libs.snapshot.values import Fault, FaultKind, Manifest, Verdict
 from etcdpilot.model.advice import Advice, Command, Remedy
 from etcdpilot.model.errors import HostFailed, NamedRefusal, SpecError
-from etcdpilot.model.reports.kept_copies import split_name
+from etcdpilot.model.reports.unused_data import split_name
 from etcdpilot.model.units import plural
 
 ACCEPTED = (

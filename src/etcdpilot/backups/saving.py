@@ -14,12 +14,12 @@ from msgspec import Struct
 
 from etcdpilot.backups.catalogue import keep_backup, manifest_bytes, manifest_path, v2_path
 from etcdpilot.backups.directory_store import give_name
-from etcdpilot.backups.interface import AlreadyThere, SnapshotStore
 from etcdpilot.backups.keyring import Keyring
 from etcdpilot.backups.member_comparison import compared_with
 from etcdpilot.backups.source_member import ANSWER_SECONDS
 from etcdpilot.backups.staged_backup import Drafts, drafts_in, not_written
 from etcdpilot.backups.state_labels import with_origin
+from etcdpilot.backups.store_interface import AlreadyThere, SnapshotStore
 from etcdpilot.backups.v2_backups import V2Exporter, no_v2_export
 from etcdpilot.etcd.cluster_connection import ClusterConnection
 from etcdpilot.files.atomic_writes import write_private
@@ -29,18 +29,18 @@ from etcdpilot.libs.snapshot.arrival import Arrival
 from etcdpilot.libs.snapshot.bbolt import BoltFile
 from etcdpilot.libs.snapshot.mvcc import live_count
 from etcdpilot.libs.snapshot.samples import final_deletion, last_puts
+from etcdpilot.libs.snapshot.snapshot_values import Expected, KeysCompared, Manifest, Verdict
 from etcdpilot.libs.snapshot.trailer import Trailer
-from etcdpilot.libs.snapshot.values import Expected, KeysCompared, Manifest, Verdict
 from etcdpilot.libs.snapshot.verify import verify
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import ClusterFailed
 from etcdpilot.model.reports.progress import DownloadProgress, report
-from etcdpilot.model.spec.backups import LastWrite
+from etcdpilot.model.spec.backup_settings import LastWrite
 from etcdpilot.model.state.generations import Outdatedness
 from etcdpilot.observing.clock import Clock
 
 if TYPE_CHECKING:
-    from etcdpilot.etcd.client import CoreClient
+    from etcdpilot.etcd.core_client import CoreClient
 
 REPORT_SECONDS = 0.5
 

@@ -10,7 +10,7 @@ from etcdpilot.backups.staged_backup import Draft, Drafts, draft_in
 from etcdpilot.files.atomic_writes import write_private
 from etcdpilot.files.permissions import make_directory
 from etcdpilot.libs.durable_files import rename_durably
-from etcdpilot.libs.snapshot.values import Expected
+from etcdpilot.libs.snapshot.snapshot_values import Expected
 from etcdpilot.libs.snapshot.verify import verify
 
 

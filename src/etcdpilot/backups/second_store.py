@@ -13,17 +13,23 @@ from etcdpilot.backups.catalogue import (
     state_copies_of,
     stored_v2_size,
 )
-from etcdpilot.backups.interface import AlreadyThere, NotThere, SnapshotStore, StoreFailed, read_all
 from etcdpilot.backups.lineage import Timelines
 from etcdpilot.backups.object_store import ObjectStore
 from etcdpilot.backups.saving import Saved
+from etcdpilot.backups.store_interface import (
+    AlreadyThere,
+    NotThere,
+    SnapshotStore,
+    StoreFailed,
+    read_all,
+)
 from etcdpilot.backups.verification import backups, is_as_saved, stored_file
 from etcdpilot.files.user_files import digest_of
-from etcdpilot.libs.snapshot.values import Manifest
+from etcdpilot.libs.snapshot.snapshot_values import Manifest
 from etcdpilot.model.errors import EtcdpilotError, SpecError
 from etcdpilot.model.inputs import STATE_EXPORT
-from etcdpilot.model.spec.backups import LastCopy, StoreSpec
-from etcdpilot.model.spec.cluster import ClusterSpec
+from etcdpilot.model.spec.backup_settings import LastCopy, StoreSpec
+from etcdpilot.model.spec.cluster_spec import ClusterSpec
 from etcdpilot.state.directory import StateFolder
 from etcdpilot.state.records import LAST_COPY
 

@@ -3,8 +3,8 @@
 import asyncio
 from collections.abc import Iterator, Mapping
 
+from etcdpilot.etcd.call_errors import Denied
 from etcdpilot.etcd.cluster_connection import ClusterConnection
-from etcdpilot.etcd.errors import Denied
 from etcdpilot.model.advice import Command, Remedy, mention
 from etcdpilot.model.errors import ClusterFailed, Refused
 from etcdpilot.model.etcd.answers import MemberStatus

@@ -7,10 +7,10 @@ from contextlib import suppress
 from copy import replace
 
 from etcdpilot.backups.catalogue import SPARED, StoredBackups, is_foreign
-from etcdpilot.backups.interface import read_all
+from etcdpilot.backups.store_interface import read_all
 from etcdpilot.model.errors import EtcdpilotError
 from etcdpilot.model.json_values import from_json, to_json
-from etcdpilot.model.spec.backups import FullerBackup
+from etcdpilot.model.spec.backup_settings import FullerBackup
 
 
 async def read_spared(stored: StoredBackups) -> list[FullerBackup]:

@@ -18,7 +18,7 @@ from etcdpilot.backups.keyring import Sealing, signed
 from etcdpilot.files.scratch import is_in_tmpdir, scratch_folder, unnamed_file
 from etcdpilot.files.write_behind import FlushedFile
 from etcdpilot.libs.snapshot.arrival import Arrival
-from etcdpilot.libs.snapshot.values import ENCRYPTED_FORMAT, Encryption, Manifest
+from etcdpilot.libs.snapshot.snapshot_values import ENCRYPTED_FORMAT, Encryption, Manifest
 from etcdpilot.model.advice import mention
 from etcdpilot.model.errors import HostFailed
 

@@ -9,7 +9,7 @@ from etcdpilot.backups.catalogue import StoredBackups
 from etcdpilot.backups.keyring import Keyring
 from etcdpilot.backups.lineage import Lineage, timeline_of
 from etcdpilot.libs.snapshot.origins import StateLabel
-from etcdpilot.libs.snapshot.values import Manifest
+from etcdpilot.libs.snapshot.snapshot_values import Manifest
 from etcdpilot.state.directory import StateFolder
 from etcdpilot.state.records import AUTHORITIES, GENERATION, NEXT_AUTHORITIES, RETIRED_AUTHORITIES
 

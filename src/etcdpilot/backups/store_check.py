@@ -10,14 +10,14 @@ from datetime import UTC, datetime, timedelta
 from msgspec import Struct
 
 from etcdpilot.backups.catalogue import ARCHIVED, GIVEN_UP, StoredBackups, is_foreign, mark_verdict
-from etcdpilot.backups.interface import REHYDRATE, FileArchived, SnapshotStore, StoreFailed
 from etcdpilot.backups.plain_snapshot import BackupInput, NoSnapshot
+from etcdpilot.backups.store_interface import REHYDRATE, FileArchived, SnapshotStore, StoreFailed
 from etcdpilot.backups.stored_hash import proof_before_reading
 from etcdpilot.backups.stream.chains import MOST_DAMAGED, Chain, Chains
 from etcdpilot.backups.stream.segments import folder_of_chains, segment_name
 from etcdpilot.backups.v2_backups import with_v2_keys
 from etcdpilot.backups.verification import is_as_saved, opened_backup
-from etcdpilot.libs.snapshot.values import Fault, FaultKind, Verdict
+from etcdpilot.libs.snapshot.snapshot_values import Fault, FaultKind, Verdict
 from etcdpilot.model.advice import Advice
 
 Examiner = Callable[[BackupInput], Awaitable[Verdict]]

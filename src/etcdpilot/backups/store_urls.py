@@ -11,21 +11,21 @@ from typing import Any
 from urllib.parse import parse_qs, unquote, urlsplit
 
 from etcdpilot.backups.directory_store import DirectoryStore
-from etcdpilot.backups.interface import (
+from etcdpilot.backups.keyring import Keyring
+from etcdpilot.backups.object_store import ObjectStore
+from etcdpilot.backups.providers import PROVIDERS, ObjectStoreOptions, Provider
+from etcdpilot.backups.store_interface import (
     SnapshotStore,
     StoreFailed,
     StoreGuard,
     StoreMissing,
     files_in,
 )
-from etcdpilot.backups.keyring import Keyring
-from etcdpilot.backups.object_store import ObjectStore
-from etcdpilot.backups.providers import PROVIDERS, ObjectStoreOptions, Provider
 from etcdpilot.files.permissions import require_private
 from etcdpilot.files.user_files import read_text
 from etcdpilot.model.errors import EtcdpilotError, HostFailed, Refused, SpecError
 from etcdpilot.model.inputs import CREDENTIALS
-from etcdpilot.model.reports.backups import MISSING_STORE_ADVICE
+from etcdpilot.model.reports.known_backups import MISSING_STORE_ADVICE
 from etcdpilot.state.directory import StateFolder
 from etcdpilot.state.records import KNOWN_STORES, LAST_BACKUP, REHEARSAL
 

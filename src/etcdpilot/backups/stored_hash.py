@@ -14,11 +14,11 @@ from typing import Protocol
 
 from etcdpilot.backups.catalogue import manifest_path, stem_of
 from etcdpilot.backups.directory_store import DirectoryStore
-from etcdpilot.backups.interface import CHUNK, SnapshotStore, StoreFailed, read_all
 from etcdpilot.backups.object_store import ObjectStore
+from etcdpilot.backups.store_interface import CHUNK, SnapshotStore, StoreFailed, read_all
 from etcdpilot.files.user_files import parse_json, read_text
 from etcdpilot.hosts.scripts.file_stamps import QUIET_SECONDS
-from etcdpilot.libs.snapshot.values import Manifest
+from etcdpilot.libs.snapshot.snapshot_values import Manifest
 from etcdpilot.model.inputs import BACKUP_MANIFEST
 
 

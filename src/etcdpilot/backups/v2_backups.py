@@ -15,15 +15,15 @@ from msgspec import Struct
 
 from etcdpilot.backups.catalogue import stored_v2_size, v2_path
 from etcdpilot.backups.export_lines import End, Head, LeaseLine, Line, Pair, V2Directory, write_line
-from etcdpilot.backups.interface import NotThere, SnapshotStore, read_all
 from etcdpilot.backups.keyring import Keyring
 from etcdpilot.backups.plain_snapshot import BackupInput
-from etcdpilot.libs.snapshot.values import Fault, FaultKind, Manifest, V2Copy, Verdict
+from etcdpilot.backups.store_interface import NotThere, SnapshotStore, read_all
+from etcdpilot.libs.snapshot.snapshot_values import Fault, FaultKind, Manifest, V2Copy, Verdict
 from etcdpilot.model.errors import ClusterFailed, SpecError
 from etcdpilot.model.etcd.v2_api import REMOVED, V2Content, V2Logins, V2Node
 from etcdpilot.model.etcd.v2_summary import gaps_of
 from etcdpilot.model.etcd.versions import Version
-from etcdpilot.model.spec.cluster import ClusterSpec
+from etcdpilot.model.spec.cluster_spec import ClusterSpec
 
 if TYPE_CHECKING:
     from etcdpilot.etcd.cluster_connection import ClusterConnection

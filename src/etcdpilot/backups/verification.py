@@ -20,15 +20,6 @@ from etcdpilot.backups.catalogue import (
 )
 from etcdpilot.backups.catalogue import backups as backups
 from etcdpilot.backups.directory_store import DirectoryStore
-from etcdpilot.backups.interface import (
-    REHYDRATE,
-    FileArchived,
-    NotThere,
-    SnapshotStore,
-    StoreFailed,
-    StorePair,
-    require_name,
-)
 from etcdpilot.backups.keyring import Keyring, authenticity_of
 from etcdpilot.backups.lineage import timeline_of
 from etcdpilot.backups.member_comparison import compared_with
@@ -41,11 +32,20 @@ from etcdpilot.backups.plain_snapshot import (
     readable,
 )
 from etcdpilot.backups.source_member import ANSWER_SECONDS, choose_source
+from etcdpilot.backups.store_interface import (
+    REHYDRATE,
+    FileArchived,
+    NotThere,
+    SnapshotStore,
+    StoreFailed,
+    StorePair,
+    require_name,
+)
 from etcdpilot.etcd.cluster_connection import ClusterConnection
 from etcdpilot.files.user_files import UnreadableFile, digest_of, parse_json, read_text
 from etcdpilot.libs.archives.formats import is_age
 from etcdpilot.libs.snapshot.bbolt import PAGE_SIZES
-from etcdpilot.libs.snapshot.values import Expected, Fault, FaultKind, Manifest, Verdict
+from etcdpilot.libs.snapshot.snapshot_values import Expected, Fault, FaultKind, Manifest, Verdict
 from etcdpilot.libs.snapshot.verify import verify
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import EtcdpilotError, NamedRefusal, SpecError

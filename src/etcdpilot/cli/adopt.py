@@ -6,9 +6,9 @@ from typing import Any
 
 import click
 
-from etcdpilot.console.advice import repeat_only_options, say, warn
-from etcdpilot.console.selecting.endpoints import ClusterOptions
+from etcdpilot.console.selecting.endpoint_selection import ClusterOptions
 from etcdpilot.console.selecting.shared_options import SSH_LOGIN, ca_key_option
+from etcdpilot.console.shown_advice import repeat_only_options, say, warn
 from etcdpilot.model.etcd.releases import warnings_when_building
 from etcdpilot.model.etcd.versions import Version
 from etcdpilot.workflows.members.adoption_options import AdoptionOptions

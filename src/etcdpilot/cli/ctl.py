@@ -6,11 +6,11 @@ from typing import NoReturn
 
 import click
 
-from etcdpilot.console.selecting.endpoints import environment_of
+from etcdpilot.console.selecting.endpoint_selection import environment_of
 from etcdpilot.console.selecting.invocation import FILE, Invocation, shared
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import SpecError
-from etcdpilot.model.spec.cluster import ClientAccess
+from etcdpilot.model.spec.cluster_spec import ClientAccess
 from etcdpilot.releases.etcdctl_program import find_etcdctl, leave_to_user
 from etcdpilot.workflows.clients.etcdctl_run import own_environment, run_etcdctl, takes_one_endpoint
 from etcdpilot.workflows.context.cluster import Cluster

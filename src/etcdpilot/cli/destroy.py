@@ -10,7 +10,6 @@ import click
 from msgspec.structs import asdict
 
 from etcdpilot.console import documents
-from etcdpilot.console.advice import say
 from etcdpilot.console.changing.dialog import Terminal, cluster_and_place, confirm_name
 from etcdpilot.console.changing.way_back_output import way_back_document
 from etcdpilot.console.groups import flag
@@ -19,6 +18,7 @@ from etcdpilot.console.selecting.cluster_selection import (
 )
 from etcdpilot.console.selecting.invocation import DIFF, EVENTS, FILE, OUTPUT, Invocation, shared
 from etcdpilot.console.selecting.shared_options import yes_i_mean
+from etcdpilot.console.shown_advice import say
 from etcdpilot.console.text import wrapped
 from etcdpilot.model.advice import Advice, Command, Remedy
 from etcdpilot.model.errors import Refused, SpecError

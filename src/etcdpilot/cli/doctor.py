@@ -6,7 +6,6 @@ from pathlib import Path
 
 import click
 
-from etcdpilot.console.advice import say
 from etcdpilot.console.groups import flag
 from etcdpilot.console.selecting.cluster_queries import find_diagnosis
 from etcdpilot.console.selecting.invocation import (
@@ -17,6 +16,7 @@ from etcdpilot.console.selecting.invocation import (
     shared,
     without_waiting_for_stores,
 )
+from etcdpilot.console.shown_advice import say
 from etcdpilot.model.errors import SpecError
 
 

@@ -7,7 +7,6 @@ from typing import TYPE_CHECKING
 
 import click
 
-from etcdpilot.console.advice import say
 from etcdpilot.console.changing.dialog import Terminal, cluster_and_place, confirm_name
 from etcdpilot.console.changing.terminal_changes import format_for
 from etcdpilot.console.groups import flag
@@ -17,6 +16,7 @@ from etcdpilot.console.selecting.cluster_selection import (
 )
 from etcdpilot.console.selecting.invocation import DRY_RUN, FILE, OUTPUT, Invocation, shared
 from etcdpilot.console.selecting.shared_options import MEANT
+from etcdpilot.console.shown_advice import say
 from etcdpilot.model.advice import Command
 
 if TYPE_CHECKING:

@@ -6,13 +6,13 @@ from pathlib import Path
 
 import click
 
-from etcdpilot.console.advice import say, warn
 from etcdpilot.console.groups import flag
-from etcdpilot.console.selecting.endpoints import absolute, environment_of, urls_of
+from etcdpilot.console.selecting.endpoint_selection import absolute, environment_of, urls_of
 from etcdpilot.console.selecting.invocation import ENDPOINTS_ONLY, FILE, Invocation, shared
+from etcdpilot.console.shown_advice import say, warn
 from etcdpilot.model.advice import Command
 from etcdpilot.model.errors import SpecError
-from etcdpilot.model.spec.cluster import ClientAccess
+from etcdpilot.model.spec.cluster_spec import ClientAccess
 from etcdpilot.model.spec.consumers import Program
 from etcdpilot.model.spec.users import ROOT
 from etcdpilot.releases.etcdctl_program import environment_for, find_etcdctl

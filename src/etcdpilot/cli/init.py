@@ -5,13 +5,13 @@ from typing import Any
 import click
 
 from etcdpilot.clusterfile.write import init_file, pods_file
-from etcdpilot.console.advice import warn
 from etcdpilot.console.selecting.shared_options import SSH_LOGIN, etcd_image_option
+from etcdpilot.console.shown_advice import warn
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import SpecError
 from etcdpilot.model.etcd.releases import NEWEST, completed, warnings_when_building
 from etcdpilot.model.etcd.versions import Version
-from etcdpilot.model.spec.cluster import USUAL_NAME
+from etcdpilot.model.spec.cluster_spec import USUAL_NAME
 from etcdpilot.model.units import plural
 
 

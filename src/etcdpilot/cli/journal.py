@@ -5,10 +5,10 @@ import json
 import click
 from msgspec.structs import asdict
 
-from etcdpilot.console.advice import warn
 from etcdpilot.console.results.journal_output import journal_lines
 from etcdpilot.console.selecting.invocation import FILE, OUTPUT, Invocation, shared
-from etcdpilot.workflows.change.journal import history_of
+from etcdpilot.console.shown_advice import warn
+from etcdpilot.workflows.change.journal_reading import history_of
 
 
 @click.command()

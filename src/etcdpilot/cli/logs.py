@@ -12,7 +12,7 @@ from msgspec.structs import asdict
 
 from etcdpilot.console import documents
 from etcdpilot.console.groups import flag
-from etcdpilot.console.selecting.endpoints import opened, print_note
+from etcdpilot.console.selecting.endpoint_selection import opened, print_note
 from etcdpilot.console.selecting.invocation import ENDPOINTS, FILE, OUTPUT, Invocation, shared
 from etcdpilot.console.selecting.tab_completion import complete_members
 from etcdpilot.model.moments import moment_of

@@ -239,7 +239,7 @@ def conclude(ctx: click.Context, result: object, /, **options: object) -> object
 
 
 def show_route(line: str) -> None:
-    from etcdpilot.console.advice import warn
+    from etcdpilot.console.shown_advice import warn
 
     warn(line)
 

@@ -11,7 +11,6 @@ from typing import TYPE_CHECKING, Any
 import click
 
 from etcdpilot.console import documents
-from etcdpilot.console.advice import say
 from etcdpilot.console.changing.dialog import Terminal, confirm_steps
 from etcdpilot.console.changing.terminal_changes import change_cluster, confirm_removals, maintain
 from etcdpilot.console.groups import Verbs
@@ -29,16 +28,17 @@ from etcdpilot.console.selecting.invocation import (
 )
 from etcdpilot.console.selecting.shared_options import ALLOW_REDUCED_REDUNDANCY, TOOLS_IMAGE
 from etcdpilot.console.selecting.tab_completion import complete_members
+from etcdpilot.console.shown_advice import say
 from etcdpilot.console.text import columns
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import Refused
 from etcdpilot.model.reports.status import Status
-from etcdpilot.model.spec.cluster import ClusterSpec, Discovery, Dns
+from etcdpilot.model.spec.cluster_spec import ClusterSpec, Discovery, Dns
 from etcdpilot.rendering import dns_records
 from etcdpilot.workflows.context.cluster import Cluster, require_records
 
 if TYPE_CHECKING:
-    from etcdpilot.workflows.change.interface import Change
+    from etcdpilot.workflows.change.change_interface import Change
 
 UNKNOWN = "The members of this cluster are not known here."
 

@@ -6,7 +6,6 @@ from typing import Any
 
 import click
 
-from etcdpilot.console.advice import say, warn
 from etcdpilot.console.changing.dialog import confirm, confirm_steps, wait_for_answer
 from etcdpilot.console.changing.terminal_changes import change_cluster
 from etcdpilot.console.groups import flag
@@ -17,11 +16,12 @@ from etcdpilot.console.selecting.cluster_selection import (
 )
 from etcdpilot.console.selecting.invocation import CHANGES, FILE, Invocation, checked_pods, shared
 from etcdpilot.console.selecting.shared_options import ca_key_option, etcd_image_option
+from etcdpilot.console.shown_advice import say, warn
 from etcdpilot.files.atomic_writes import write_private
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import SpecError
 from etcdpilot.model.selection import PodsAsked
-from etcdpilot.model.spec.cluster import USUAL_NAME
+from etcdpilot.model.spec.cluster_spec import USUAL_NAME
 from etcdpilot.workflows.context.cluster import Cluster
 from etcdpilot.workflows.members.adoption_options import AdoptionOptions
 

@@ -11,7 +11,6 @@ from pathlib import Path
 import click
 
 from etcdpilot.console import documents
-from etcdpilot.console.advice import shown
 from etcdpilot.console.changing import plan_output
 from etcdpilot.console.findings.status_output import quorum_text
 from etcdpilot.console.groups import flag
@@ -24,6 +23,7 @@ from etcdpilot.console.selecting.invocation import (
     wants_details,
 )
 from etcdpilot.console.selecting.shared_options import ALLOW_REVERT, EMPTY
+from etcdpilot.console.shown_advice import shown
 from etcdpilot.console.text import clean
 from etcdpilot.model.errors import EtcdpilotError
 from etcdpilot.model.plans.plans import FileChange, Plan

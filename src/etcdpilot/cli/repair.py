@@ -19,7 +19,7 @@ from etcdpilot.model.next_step import Option
 if TYPE_CHECKING:
     from etcdpilot.console.repair.terminal import RepairTerminal
     from etcdpilot.workflows.members.adoption_options import AdoptionOptions
-    from etcdpilot.workflows.repair.interface import RepairRun
+    from etcdpilot.workflows.repair.repair_interface import RepairRun
 
 FOLDER = click.Path(exists=True, file_okay=False, resolve_path=True)
 PATH = click.Path(exists=True, resolve_path=True)
@@ -85,7 +85,7 @@ def repair(
     from etcdpilot.console.repair.terminal import RepairTerminal
     from etcdpilot.libs.request_log import is_tracing
     from etcdpilot.workflows.context.kept_copies import names_kept_copy
-    from etcdpilot.workflows.repair.interface import RepairRun
+    from etcdpilot.workflows.repair.repair_interface import RepairRun
 
     if data_dir and (new_host or allowed["reset_password"]):
         what = (

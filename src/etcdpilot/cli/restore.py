@@ -18,7 +18,7 @@ from etcdpilot.console.recovery.restore_dialog import (
 )
 from etcdpilot.console.recovery.state_copy_questions import TRUST_STATE_COPY
 from etcdpilot.console.recovery.store_selection import with_keys, with_store
-from etcdpilot.console.selecting.endpoints import ClusterOptions
+from etcdpilot.console.selecting.endpoint_selection import ClusterOptions
 from etcdpilot.console.selecting.invocation import (
     DIFF,
     ENDPOINTS,

@@ -8,13 +8,13 @@ from typing import Any
 
 import click
 
-from etcdpilot.console.advice import say, shown
 from etcdpilot.console.changing.dialog import confirm
 from etcdpilot.console.documents import fields_of
 from etcdpilot.console.groups import Verbs, flag
 from etcdpilot.console.recovery.state_copy_questions import TRUST_STATE_COPY, believes, passphrase
 from etcdpilot.console.recovery.store_selection import find_where, with_lineage, with_store
 from etcdpilot.console.selecting.invocation import DRY_RUN, FILE, OUTPUT, YES, Invocation, shared
+from etcdpilot.console.shown_advice import say, shown
 from etcdpilot.console.text import clean, columns
 from etcdpilot.model.advice import Advice, Command, Remedy
 from etcdpilot.model.reports.shared_state_results import (

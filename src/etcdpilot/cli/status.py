@@ -4,7 +4,6 @@ import sys
 
 import click
 
-from etcdpilot.console.advice import say
 from etcdpilot.console.findings import status_output
 from etcdpilot.console.selecting.cluster_queries import judge_status, run_check
 from etcdpilot.console.selecting.invocation import (
@@ -15,6 +14,7 @@ from etcdpilot.console.selecting.invocation import (
     shared,
     without_waiting_for_stores,
 )
+from etcdpilot.console.shown_advice import say
 from etcdpilot.model.advice import Advice
 from etcdpilot.model.errors import EtcdpilotError
 from etcdpilot.model.reports.status import Status

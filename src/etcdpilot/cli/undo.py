@@ -11,7 +11,6 @@ from typing import TYPE_CHECKING
 
 import click
 
-from etcdpilot.console.advice import repeat_only_options, say, selection
 from etcdpilot.console.groups import (
     OPENED_COPY,
     SPARES_KUBERNETES,
@@ -22,8 +21,9 @@ from etcdpilot.console.groups import (
 from etcdpilot.console.recovery.restore_dialog import DETAILS, LOST, WITHOUT_AUTH
 from etcdpilot.console.recovery.store_selection import Finder, decrypt_with, without_signature
 from etcdpilot.console.selecting import invocation
-from etcdpilot.console.selecting.endpoints import ClusterOptions
+from etcdpilot.console.selecting.endpoint_selection import ClusterOptions
 from etcdpilot.console.selecting.shared_options import MEANT, TOOLS_IMAGE, data_directory
+from etcdpilot.console.shown_advice import repeat_only_options, say, selection
 from etcdpilot.console.text import clean, wrapped
 from etcdpilot.files.scratch import scratch_folder
 from etcdpilot.model.advice import Command, Remedy

@@ -12,7 +12,6 @@ from msgspec import Struct
 
 from etcdpilot.clusterfile.local_cluster_file import LocalClusterOptions
 from etcdpilot.console import documents
-from etcdpilot.console.advice import as_called
 from etcdpilot.console.changing import plan_output
 from etcdpilot.console.changing.dialog import Terminal, ignoring_closed_output
 from etcdpilot.console.changing.terminal_changes import format_for
@@ -22,21 +21,22 @@ from etcdpilot.console.groups import flag
 from etcdpilot.console.selecting import cluster_selection
 from etcdpilot.console.selecting.invocation import DRY_RUN, FILE, OUTPUT, Format, Invocation, shared
 from etcdpilot.console.selecting.shared_options import etcd_dir_option
+from etcdpilot.console.shown_advice import as_called
 from etcdpilot.files.user_files import folder_of
-from etcdpilot.hosts.local import refuse_sudo
+from etcdpilot.hosts.local_host import refuse_sudo
 from etcdpilot.model.addresses import MemberUrl
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import SpecError
 from etcdpilot.model.next_step import is_by_hand, next_action
 from etcdpilot.model.plans.plans import Plan, Refusal
 from etcdpilot.model.sentences import listed
-from etcdpilot.model.spec.cluster import Directory
+from etcdpilot.model.spec.cluster_spec import Directory
 from etcdpilot.releases.local_binaries import named
 from etcdpilot.workflows.context.cluster import Cluster
 from etcdpilot.workflows.context.new_local_cluster import begin_local
 
 if TYPE_CHECKING:
-    from etcdpilot.workflows.change.interface import ChangeOutcome
+    from etcdpilot.workflows.change.change_interface import ChangeOutcome
 
 
 DEFAULT_NAME = "dev"

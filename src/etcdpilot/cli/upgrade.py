@@ -10,7 +10,7 @@ from etcdpilot.console.changing.terminal_changes import change_cluster, confirm_
 from etcdpilot.console.groups import flag
 from etcdpilot.console.selecting.invocation import CHANGES, FILE, Invocation, shared
 from etcdpilot.model.etcd.versions import Version
-from etcdpilot.model.spec.cluster import ClusterSpec
+from etcdpilot.model.spec.cluster_spec import ClusterSpec
 
 
 @click.command()

@@ -21,7 +21,7 @@ from etcdpilot.model.etcd.etcd_options import available
 from etcdpilot.model.etcd.versions import Version
 from etcdpilot.model.sentences import quoted
 from etcdpilot.model.spec import kubeadm
-from etcdpilot.model.spec.backups import DAILY, WORDS, OnMembers
+from etcdpilot.model.spec.backup_settings import DAILY, WORDS, OnMembers
 from etcdpilot.model.spec.logins import HostArgument
 from etcdpilot.model.state.adoptable import AdoptedCluster, SnapshotTimer
 from etcdpilot.model.state.installed import InstalledMember

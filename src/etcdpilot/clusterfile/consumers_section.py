@@ -11,7 +11,7 @@ from etcdpilot.clusterfile import fields
 from etcdpilot.clusterfile.draft import ClusterDraft
 from etcdpilot.clusterfile.fields import matching
 from etcdpilot.clusterfile.file_problems import Path, Report
-from etcdpilot.clusterfile.pods import OBJECT_NAME, ObjectName, namespace_name
+from etcdpilot.clusterfile.pod_section import OBJECT_NAME, ObjectName, namespace_name
 from etcdpilot.clusterfile.sections import (
     Host,
     LocalPath,
@@ -36,7 +36,7 @@ from etcdpilot.model.spec.consumers import (
     ProgramDefaults,
     usual_secret_name,
 )
-from etcdpilot.model.spec.pods import PodsSpec
+from etcdpilot.model.spec.pod_spec import PodsSpec
 
 PATRONI = Program.PATRONI.value
 OF_SECRETS = ("secret", "namespace", "workloads")

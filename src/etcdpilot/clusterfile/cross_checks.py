@@ -18,7 +18,7 @@ from etcdpilot.clusterfile.option_checks import why_setting_is_owned
 from etcdpilot.clusterfile.pod_members import check_pods
 from etcdpilot.clusterfile.upkeep_section import check_upkeep
 from etcdpilot.model.etcd.releases import NEWEST
-from etcdpilot.model.spec.cluster import CERTIFICATE_ROLES, HostKind, Profile
+from etcdpilot.model.spec.cluster_spec import CERTIFICATE_ROLES, HostKind, Profile
 from etcdpilot.model.state.member_state import majority
 
 

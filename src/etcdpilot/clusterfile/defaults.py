@@ -14,12 +14,18 @@ from etcdpilot.clusterfile.signer_section import fill_signer
 from etcdpilot.clusterfile.store_keys import StateSection, StoreAddressSection, StoreSection
 from etcdpilot.clusterfile.upkeep_section import fill_upkeep
 from etcdpilot.libs.identifiers import plain_hex
-from etcdpilot.libs.snapshot.values import RetentionPolicy
+from etcdpilot.libs.snapshot.snapshot_values import RetentionPolicy
 from etcdpilot.model.addresses import bracketed, is_address
 from etcdpilot.model.etcd.versions import Version
 from etcdpilot.model.spec import issuers
-from etcdpilot.model.spec.backups import BackupKeys, BackupSpec, OnMembers, StoreSpec, StreamSpec
-from etcdpilot.model.spec.cluster import (
+from etcdpilot.model.spec.backup_settings import (
+    BackupKeys,
+    BackupSpec,
+    OnMembers,
+    StoreSpec,
+    StreamSpec,
+)
+from etcdpilot.model.spec.cluster_spec import (
     UNREAD_ADDRESS,
     Adopted,
     Archive,

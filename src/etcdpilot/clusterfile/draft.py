@@ -3,9 +3,9 @@
 from dataclasses import dataclass
 
 from etcdpilot.model.etcd.versions import Version
-from etcdpilot.model.spec.cluster import HostKind, MemberSpec, Source, TlsMode, TlsSpec
+from etcdpilot.model.spec.cluster_spec import HostKind, MemberSpec, Source, TlsMode, TlsSpec
 from etcdpilot.model.spec.consumers import ConsumerSpec
-from etcdpilot.model.spec.pods import PodsSpec
+from etcdpilot.model.spec.pod_spec import PodsSpec
 from etcdpilot.model.spec.users import AuthSpec
 
 

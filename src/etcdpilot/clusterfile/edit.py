@@ -37,9 +37,9 @@ from etcdpilot.model.edits import SpecEdit
 from etcdpilot.model.errors import SpecError
 from etcdpilot.model.etcd.etcd_options import translated
 from etcdpilot.model.etcd.versions import Version
-from etcdpilot.model.spec.backups import INITIAL_KEEP
-from etcdpilot.model.spec.cluster import MemberSpec
-from etcdpilot.model.spec.pods import numbered_members
+from etcdpilot.model.spec.backup_settings import INITIAL_KEEP
+from etcdpilot.model.spec.cluster_spec import MemberSpec
+from etcdpilot.model.spec.pod_spec import numbered_members
 
 RELEASE = re.compile(r"\d+\.\d+\.\d+")
 HERE = FilePlace("cluster.yaml", ".")

@@ -10,7 +10,7 @@ from etcdpilot.clusterfile.file_problems import Report
 from etcdpilot.clusterfile.sections import absolute_path
 from etcdpilot.clusterfile.upkeep_section import check_upkeep, fill_upkeep
 from etcdpilot.clusterfile.validation_messages import keys_at
-from etcdpilot.model.spec.cluster import ClientAccess, ClusterSpec, HostKind, RosterEntry
+from etcdpilot.model.spec.cluster_spec import ClientAccess, ClusterSpec, HostKind, RosterEntry
 from etcdpilot.model.spec.external_cluster import external_cluster
 
 KEYS = ("name", "hosts", "access", "backup", "upkeep")

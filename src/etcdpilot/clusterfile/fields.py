@@ -17,7 +17,7 @@ from etcdpilot.files.misplaced_secrets import NOT_A_PATH, is_secret
 from etcdpilot.model.addresses import MemberUrl
 from etcdpilot.model.advice import mention
 from etcdpilot.model.etcd.versions import Version
-from etcdpilot.model.spec.backups import LONGEST, duration_of
+from etcdpilot.model.spec.backup_settings import LONGEST, duration_of
 
 NAME = re.compile(r"[a-z0-9]([a-z0-9._-]{0,61}[a-z0-9])?")
 LABEL = re.compile(r"[A-Za-z0-9_]([A-Za-z0-9_-]{0,61}[A-Za-z0-9_])?")

@@ -16,14 +16,14 @@ from etcdpilot.clusterfile.external_file import check_external, external_spec, i
 from etcdpilot.clusterfile.file_problems import Path, Report, path_text
 from etcdpilot.clusterfile.loaded import Loaded
 from etcdpilot.clusterfile.option_checks import fill_options
-from etcdpilot.clusterfile.pods import with_counted_members
+from etcdpilot.clusterfile.pod_section import with_counted_members
 from etcdpilot.clusterfile.schema import ClusterFile
 from etcdpilot.clusterfile.validation_messages import explain_errors
 from etcdpilot.clusterfile.yamltree import Mark, NotYaml, YamlTree, read_tree
 from etcdpilot.model.advice import Command
 from etcdpilot.model.errors import Problem, SpecError
 from etcdpilot.model.etcd.releases import warnings_when_building
-from etcdpilot.model.spec.cluster import ClusterSpec, HostKind
+from etcdpilot.model.spec.cluster_spec import ClusterSpec, HostKind
 
 SCHEMA_HINT = (
     Command("schema")

@@ -5,7 +5,7 @@ from typing import NamedTuple
 from msgspec import Struct
 
 from etcdpilot.model.errors import Problem
-from etcdpilot.model.spec.cluster import ClusterSpec
+from etcdpilot.model.spec.cluster_spec import ClusterSpec
 
 
 class Loaded(Struct, frozen=True):

@@ -9,7 +9,7 @@ from etcdpilot.clusterfile.draft import ClusterDraft
 from etcdpilot.clusterfile.file_problems import Path, Report
 from etcdpilot.model.addresses import MemberUrl, is_address
 from etcdpilot.model.etcd.peer_urls import EVERY_ADDRESS
-from etcdpilot.model.spec.cluster import UNREAD_ADDRESS, HostKind, MemberSpec
+from etcdpilot.model.spec.cluster_spec import UNREAD_ADDRESS, HostKind, MemberSpec
 
 ValidMembers = list[tuple[int, MemberSpec]]
 URL_KEYS = (

@@ -11,7 +11,7 @@ from etcdpilot.libs.yaml_text import without_value
 from etcdpilot.model.errors import SpecError
 from etcdpilot.model.etcd.etcd_options import translated
 from etcdpilot.model.etcd.versions import Version
-from etcdpilot.model.spec.pods import numbered_members
+from etcdpilot.model.spec.pod_spec import numbered_members
 
 Section = dict[str, Any]
 

@@ -12,7 +12,7 @@ from etcdpilot.model.etcd.etcd_options import option, why_unavailable
 from etcdpilot.model.etcd.etcd_values import check_together, check_value, why_not_meant
 from etcdpilot.model.etcd.supported_processors import CONSENT
 from etcdpilot.model.etcd.versions import Version
-from etcdpilot.model.spec.cluster import HostKind
+from etcdpilot.model.spec.cluster_spec import HostKind
 
 Options = dict[str, str]
 

@@ -8,11 +8,11 @@ from etcdpilot.clusterfile import schema
 from etcdpilot.clusterfile.consumers_section import give_secrets
 from etcdpilot.clusterfile.draft import ClusterDraft
 from etcdpilot.clusterfile.file_problems import Path, Report
-from etcdpilot.clusterfile.pods import DNS_LABEL, PodsSection, pods_spec
+from etcdpilot.clusterfile.pod_section import DNS_LABEL, PodsSection, pods_spec
 from etcdpilot.model.etcd.etcd_options import translated
-from etcdpilot.model.spec.cluster import MemberSpec
+from etcdpilot.model.spec.cluster_spec import MemberSpec
 from etcdpilot.model.spec.issuers import SECRET_COPIES, given_issuer, secret_files
-from etcdpilot.model.spec.pods import (
+from etcdpilot.model.spec.pod_spec import (
     CLIENT_PORT,
     LONGEST_NAME,
     METRICS_PORT,

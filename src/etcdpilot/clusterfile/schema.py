@@ -11,7 +11,7 @@ from pydantic import AfterValidator, BeforeValidator, Field, WithJsonSchema
 from etcdpilot.clusterfile import fields
 from etcdpilot.clusterfile.auth_section import AuthSection
 from etcdpilot.clusterfile.consumers_section import ConsumerSection
-from etcdpilot.clusterfile.pods import PodsSection, SecretsSection
+from etcdpilot.clusterfile.pod_section import PodsSection, SecretsSection
 from etcdpilot.clusterfile.sections import (
     ArchivePath,
     CertificateFile,
@@ -59,7 +59,7 @@ from etcdpilot.clusterfile.store_keys import (
     StoreSection,
 )
 from etcdpilot.clusterfile.upkeep_section import UpkeepSection
-from etcdpilot.model.spec.backups import plain_schedule
+from etcdpilot.model.spec.backup_settings import plain_schedule
 from etcdpilot.model.spec.rollout_watch_time import parse_watch
 
 AS_MAP = from_text(lambda digest: {"": digest})  # one for every version and architecture

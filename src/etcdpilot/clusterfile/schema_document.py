@@ -2,7 +2,7 @@
 
 from typing import Any
 
-from etcdpilot.clusterfile.pods import MOST_MEMBERS
+from etcdpilot.clusterfile.pod_section import MOST_MEMBERS
 from etcdpilot.clusterfile.schema import ClusterFile
 
 DIALECT = "https://json-schema.org/draft/2020-12/schema"

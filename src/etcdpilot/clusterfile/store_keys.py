@@ -5,7 +5,7 @@ from typing import Annotated, Any
 from pydantic import AfterValidator, BeforeValidator, Field
 
 from etcdpilot.clusterfile import fields
-from etcdpilot.clusterfile.pods import ObjectName
+from etcdpilot.clusterfile.pod_section import ObjectName
 from etcdpilot.clusterfile.sections import LocalPath, Section, WebAddress, Word, optional
 
 Store = Annotated[str, AfterValidator(fields.store)]

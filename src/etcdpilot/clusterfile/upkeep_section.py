@@ -14,7 +14,7 @@ from etcdpilot.clusterfile.sections import (
     absolute_path,
     optional,
 )
-from etcdpilot.model.spec.cluster import HostKind
+from etcdpilot.model.spec.cluster_spec import HostKind
 from etcdpilot.model.spec.upkeep_policy import Action, NotifySpec, TimeWindow, UpkeepPolicy
 
 ActionWord = Literal["certificates", "defragment", "nospace", "learners", "replace"]

@@ -9,10 +9,10 @@ from msgspec import Struct
 from etcdpilot.clusterfile import fields
 from etcdpilot.libs.yaml_words import flow, plain_or_quoted
 from etcdpilot.model.errors import SpecError
-from etcdpilot.model.spec.backups import INITIAL_KEEP
-from etcdpilot.model.spec.cluster import USUAL_NAME
+from etcdpilot.model.spec.backup_settings import INITIAL_KEEP
+from etcdpilot.model.spec.cluster_spec import USUAL_NAME
 from etcdpilot.model.spec.logins import HostArgument
-from etcdpilot.model.spec.pods import OFFICIAL_IMAGE
+from etcdpilot.model.spec.pod_spec import OFFICIAL_IMAGE
 
 SCHEMA_LINE = """\
 # For help in your editor: etcdpilot schema > etcdpilot.schema.json
@@ -68,15 +68,15 @@ def init_file(
 
 def pods_file(namespace: str, *, name: str, version: str, context: str, image: str) -> str:
     """The same for members in Kubernetes."""
-    from etcdpilot.clusterfile import pods
+    from etcdpilot.clusterfile import pod_section
     from etcdpilot.clusterfile.load import load
 
     wrong: list[str] = []
     _check(wrong, "--name", fields.name, name, needed=True)
     _check(wrong, "--etcd-version", fields.version, version, needed=True)
-    _check(wrong, "--namespace", pods.namespace_name, namespace, needed=True)
-    _check(wrong, "--context", pods.context_name, context)
-    _check(wrong, "--etcd-image", pods.etcd_image, image)
+    _check(wrong, "--namespace", pod_section.namespace_name, namespace, needed=True)
+    _check(wrong, "--context", pod_section.context_name, context)
+    _check(wrong, "--etcd-image", pod_section.etcd_image, image)
     _refuse(wrong)
     text = _PODS.format(
         schema=SCHEMA_LINE,

@@ -14,7 +14,7 @@ import yaml
 from etcdpilot.files.user_files import lookalike
 from etcdpilot.libs.yaml_text import LOADER
 from etcdpilot.model.inputs import CLUSTER_FILE
-from etcdpilot.model.spec.backups import INITIAL_KEEP
+from etcdpilot.model.spec.backup_settings import INITIAL_KEEP
 
 Value = dict[str, "Value"] | list["Value"] | str | None
 Path = tuple[str | int, ...]

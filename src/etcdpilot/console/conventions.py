@@ -88,7 +88,7 @@ def limit_time(ctx: click.Context, option: click.Parameter, text: str | None) ->
     if text is None or ctx.resilient_parsing:
         return
     from etcdpilot.console.error_output import show
-    from etcdpilot.model.spec.backups import duration_of
+    from etcdpilot.model.spec.backup_settings import duration_of
     from etcdpilot.workflows.context.time_limit import TIME_LIMIT
 
     limit, call = duration_of(f"{text}s" if text.isdecimal() else text), ctx.ensure_object(dict)

@@ -15,7 +15,7 @@ from typing import TYPE_CHECKING, Any
 from msgspec import Struct
 from msgspec.structs import asdict
 
-from etcdpilot.console.advice import selection, shown
+from etcdpilot.console.shown_advice import selection, shown
 from etcdpilot.libs.identifiers import as_hex
 from etcdpilot.model.advice import Remedy, rendered
 from etcdpilot.model.advice_json import remedy_fields
@@ -28,8 +28,8 @@ if TYPE_CHECKING:  # most commands that import this module need neither plans no
     from etcdpilot.model.next_step import NextStep
     from etcdpilot.model.plans.events import Event
     from etcdpilot.model.plans.plans import Plan, Refusal
-    from etcdpilot.model.reports.backups import Backups
     from etcdpilot.model.reports.health_answers import Health
+    from etcdpilot.model.reports.known_backups import Backups
     from etcdpilot.model.reports.status import MemberRow, Status
     from etcdpilot.model.state.indirect_endpoints import Entrance
     from etcdpilot.model.state.locks import RunningChange

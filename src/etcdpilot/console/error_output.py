@@ -14,8 +14,8 @@ from typing import TYPE_CHECKING, cast
 
 import click
 
-from etcdpilot.console.advice import selection
 from etcdpilot.console.documents import fields_of, next_step_document
+from etcdpilot.console.shown_advice import selection
 from etcdpilot.console.text import clean, indented, more_about, wrapped
 from etcdpilot.files.atomic_writes import NO_ROOM, no_room
 from etcdpilot.model.advice import Command, Remedy
@@ -96,7 +96,7 @@ def add_next_step(error: EtcdpilotError, call: dict[str, object]) -> None:
     import asyncio
 
     from etcdpilot.model.step_wording import add_step
-    from etcdpilot.workflows.repair.advice import step_after
+    from etcdpilot.workflows.repair.advised_step import step_after
 
     try:
         if step := asyncio.run(step_after(error, cluster, needs_start=advised == Command("up"))):

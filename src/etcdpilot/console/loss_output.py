@@ -16,7 +16,7 @@ from etcdpilot.model.losses import (
     LossReport,
 )
 from etcdpilot.model.record_conflicts import RecordConflict
-from etcdpilot.model.reports.kept_copies import label_of
+from etcdpilot.model.reports.unused_data import label_of
 from etcdpilot.model.selection import Selection
 from etcdpilot.model.sentences import printable
 from etcdpilot.model.units import plural

@@ -14,7 +14,6 @@ from typing import Any
 import click
 
 from etcdpilot.backups.lineage import ANOTHER_CLUSTER, REQUESTED
-from etcdpilot.console.advice import say
 from etcdpilot.console.changing import plan_output
 from etcdpilot.console.changing.dialog import Terminal, confirm
 from etcdpilot.console.changing.way_back_output import way_back_document, way_back_text
@@ -32,6 +31,7 @@ from etcdpilot.console.recovery.store_selection import Finder, is_path, key_opti
 from etcdpilot.console.repair.repair_screen import PlanPrinter, RepairScreen
 from etcdpilot.console.selecting.cluster_selection import select_cluster
 from etcdpilot.console.selecting.invocation import Invocation
+from etcdpilot.console.shown_advice import say
 from etcdpilot.console.text import clean, wrapped
 from etcdpilot.model.advice import Command
 from etcdpilot.model.code_names import RESTORE_SNAPSHOT_GONE
@@ -43,7 +43,7 @@ from etcdpilot.model.steps.adoption_steps import StopControlPlane
 from etcdpilot.model.steps.restore_steps import (
     PrepareData,
 )
-from etcdpilot.workflows.backup import restore
+from etcdpilot.workflows.backup import snapshot_restore
 from etcdpilot.workflows.backup.cancel_restore import cancelling
 from etcdpilot.workflows.backup.latest_on_members import (
     interrupted_latest,
@@ -51,8 +51,8 @@ from etcdpilot.workflows.backup.latest_on_members import (
 )
 from etcdpilot.workflows.backup.restore_checks import RESTORE, require_newest
 from etcdpilot.workflows.backup.restore_plans import RestoreOptions
+from etcdpilot.workflows.change.change_interface import Dialog
 from etcdpilot.workflows.change.execute import execute, preview
-from etcdpilot.workflows.change.interface import Dialog
 from etcdpilot.workflows.context.cluster import Cluster
 from etcdpilot.workflows.context.cluster_context import ClusterContext
 from etcdpilot.workflows.context.dry_run import IS_DRY_RUN
@@ -184,14 +184,16 @@ class RestoreRun:
             say(clean(f"This is a rehearsal, on the members that {cluster.file} names."))
         continues = not self.snapshot_name and self.moment is None
         interrupted = (
-            None if self.snapshot_name else restore.interrupted_at(cluster.state, self.moment)
+            None
+            if self.snapshot_name
+            else snapshot_restore.interrupted_at(cluster.state, self.moment)
         )
         if interrupted is not None:
             click.echo(
                 f"Continuing the interrupted restore of {clean(interrupted.name)}.", err=True
             )
             continues = True
-        elif continues and (completed := restore.completed_restore(cluster.state)):
+        elif continues and (completed := snapshot_restore.completed_restore(cluster.state)):
             self.print_nothing_to_do(cluster, completed)
             return
         try:
@@ -204,7 +206,7 @@ class RestoreRun:
             self.moment = replace(interrupted.moment, revision=interrupted.revision)
             asyncio.run(self.open_and_restore(continues=True))
         if self.call.prints_text:
-            completed = restore.completed_restore(cluster.state)
+            completed = snapshot_restore.completed_restore(cluster.state)
             last_task = lost_site.closing_advice(cluster)
             print_ending(cluster, completed, last_task, shows_details=self.details)
 
@@ -212,7 +214,7 @@ class RestoreRun:
         """Say that the last restore is complete, and how to undo it if that was never shown."""
         document: dict[str, object] = {"cluster": cluster.wanted.name, "changes": False}
         text = f"Nothing to do: the last restore, from {clean(last.source.name)}, is complete."
-        if ways_back := restore.take_unshown_ways_back(cluster.state):
+        if ways_back := snapshot_restore.take_unshown_ways_back(cluster.state):
             document["way_back"] = [way_back_document(way_back) for way_back in ways_back]
             tasks = tasks_text(tasks_after_restore(cluster, last))
             text += f"\n{way_back_text(ways_back)}\n\n{tasks}"
@@ -265,14 +267,14 @@ class RestoreRun:
             accepts_any_cluster = (
                 self.of_another or bool(REQUESTED.get()) or is_kept(name, cluster.state)
             )
-            terms = restore.terms_for(
+            terms = snapshot_restore.terms_for(
                 source_state(call),
                 file.manifest,
                 without_checksum=self.without_checksum,
                 of_another=accepts_any_cluster,
             )
             terms = replace(terms, moment=moment)
-            snapshot = restore.SnapshotFile.of(file, terms)
+            snapshot = snapshot_restore.SnapshotFile.of(file, terms)
             await self.carry_out(snapshot, continues=continues)
 
     async def meaning_of_latest(self, finder: Finder, cluster: Cluster) -> str:
@@ -286,7 +288,7 @@ class RestoreRun:
         return newest.name
 
     async def carry_out(
-        self, file: restore.SnapshotFile | None, *, continues: bool = False
+        self, file: snapshot_restore.SnapshotFile | None, *, continues: bool = False
     ) -> None:
         """Plan, confirm and apply the restore of `file`, or of the interrupted one if that is None.
 
@@ -300,7 +302,7 @@ class RestoreRun:
         terminal: Dialog = Terminal(question, self.call.format)
         if self.call.prints_text:
             terminal = RestorePrinter(question, screen=screen)
-        change = restore.restoring(target.state, file, self.options, continues=continues)
+        change = snapshot_restore.restoring(target.state, file, self.options, continues=continues)
         if self.site is not None and not self.call.dry_run:
             await preview(target, change, terminal)
             self.assumed_state.close()

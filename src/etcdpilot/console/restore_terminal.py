@@ -28,11 +28,11 @@ from etcdpilot.model.losses import LossReport
 from etcdpilot.model.moments import PastMoment
 from etcdpilot.model.next_step import ACCEPT_LOSS, REBUILD, Option, Question, Repair
 from etcdpilot.model.plans.plans import Plan
-from etcdpilot.model.reports.kept_copies import label_of
+from etcdpilot.model.reports.unused_data import label_of
 from etcdpilot.model.sentences import listed
-from etcdpilot.workflows.change.interface import Dialog
+from etcdpilot.workflows.change.change_interface import Dialog
 from etcdpilot.workflows.members.adoption_options import AdoptionOptions
-from etcdpilot.workflows.repair.interface import AS_TYPED, RepairRun
+from etcdpilot.workflows.repair.repair_interface import AS_TYPED, RepairRun
 from etcdpilot.workflows.repair.report import RepairReport
 from etcdpilot.workflows.repair.restore_in_place import restore_in_place
 

@@ -6,7 +6,7 @@ from textwrap import TextWrapper
 
 import click
 
-from etcdpilot.console.advice import selection, shown
+from etcdpilot.console.shown_advice import selection, shown
 from etcdpilot.model.advice import Advice, Command, Instruction, Remedy, cleaned, rendered
 from etcdpilot.model.selection import Selection
 from etcdpilot.model.sentences import clean as clean

@@ -31,8 +31,8 @@ from etcdpilot.model.knowledge import Known
 from etcdpilot.model.reports.evidence import ClusterEvidence, active_alarms
 from etcdpilot.model.reports.way_back import way_to_cancel
 from etcdpilot.model.sentences import listed
-from etcdpilot.model.state.operations import OperationKind
 from etcdpilot.model.state.recorded_state import OPEN_WATCHES_CODE, how_to_end
+from etcdpilot.model.state.unfinished_operations import OperationKind
 from etcdpilot.model.steps.certificate_steps import IssueOperatorCertificate
 from etcdpilot.model.steps.steps import StartMembers
 from etcdpilot.model.units import time_text

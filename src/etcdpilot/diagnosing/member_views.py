@@ -5,7 +5,7 @@ The two differ only in who says which members there are: our records, or etcd's 
 
 from __future__ import annotations
 
-__lazy_modules__ = ["etcdpilot.platforms.registry"]
+__lazy_modules__ = ["etcdpilot.platforms.platform_registry"]
 
 from collections.abc import Iterator, Sequence
 from copy import replace
@@ -21,7 +21,7 @@ from etcdpilot.model.reports.evidence import ClusterEvidence
 from etcdpilot.model.reports.member_view import HostAccess, MemberView
 from etcdpilot.model.state.member_state import Standing
 from etcdpilot.model.state.membership import MemberState
-from etcdpilot.platforms.registry import platform_of
+from etcdpilot.platforms.platform_registry import platform_of
 
 if TYPE_CHECKING:
     from etcdpilot.model.plans.plans import PlanningInput

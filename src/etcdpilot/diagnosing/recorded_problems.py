@@ -10,7 +10,7 @@ from etcdpilot.model.code_names import KEYS_DELETED, TASK_PROBLEM
 from etcdpilot.model.findings import Finding, HealthQuestion, Severity, by_severity
 from etcdpilot.model.reports.diagnosis import Diagnosis
 from etcdpilot.model.reports.health_answers import Reply
-from etcdpilot.model.reports.maintenance import OpenProblem, ProblemList, Task
+from etcdpilot.model.reports.upkeep_tasks import OpenProblem, ProblemList, Task
 from etcdpilot.model.units import roughly
 
 # A diagnosis has rules for what the other tasks look after, so it says how urgent that is now.

@@ -62,7 +62,7 @@ from etcdpilot.diagnosing.members import (
 )
 from etcdpilot.diagnosing.members.log_findings import with_log_events
 from etcdpilot.diagnosing.members.revocation_findings import with_faulty_lists
-from etcdpilot.diagnosing.pods import drift
+from etcdpilot.diagnosing.pods import edited_object_rules
 from etcdpilot.diagnosing.pods.pod_rules import with_pod_findings
 from etcdpilot.diagnosing.summary.evidence_gaps import gaps
 from etcdpilot.model.code_names import (
@@ -113,7 +113,7 @@ def all_rules() -> list[Rule]:
         *returned_member_rules.RULES,
         client_load_rules.too_many_connections,
         *identity.RULES,
-        drift.edited_objects,
+        edited_object_rules.edited_objects,
         *desired.RULES,
         *backup_rules.RULES,
         *desired.OF_MACHINES,

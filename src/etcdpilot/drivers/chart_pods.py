@@ -18,13 +18,13 @@ from etcdpilot.drivers.helper_pods import (
 )
 from etcdpilot.drivers.pod_facts import is_ending, is_ready
 from etcdpilot.hosts.concurrency import gather_all
-from etcdpilot.kube.client import KubeApi
-from etcdpilot.kube.interface import CLAIM, POD, STATEFUL_SET, KubeObject
+from etcdpilot.kube.api_client import KubeApi
+from etcdpilot.kube.api_types import CLAIM, POD, STATEFUL_SET, KubeObject
 from etcdpilot.kube.objects import items, name_of, owner_of, part, selector_text
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import HostFailed, Refused
 from etcdpilot.model.spec.pod_manager import UNDER_REPAIR, Kubectl
-from etcdpilot.model.spec.pods import CONTAINER
+from etcdpilot.model.spec.pod_spec import CONTAINER
 
 OTHER_IMAGE = "Pass --tools-image with an image that has sh and GNU coreutils."
 # A missing tool must not show only after the member was removed.

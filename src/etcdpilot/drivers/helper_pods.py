@@ -8,8 +8,8 @@ from dataclasses import dataclass
 
 from etcdpilot.drivers.pod_facts import condition, is_ending, status_of
 from etcdpilot.drivers.pod_namespace import InNamespace
-from etcdpilot.kube.client import KubeApi
-from etcdpilot.kube.interface import (
+from etcdpilot.kube.api_client import KubeApi
+from etcdpilot.kube.api_types import (
     POD,
     ExecOutcome,
     KubeFailed,
@@ -20,9 +20,9 @@ from etcdpilot.kube.interface import (
 from etcdpilot.kube.objects import FAILED_PULL, IMAGE_FAILURES, name_of
 from etcdpilot.model.advice import Advice, Command, Remedy
 from etcdpilot.model.errors import HostFailed
-from etcdpilot.model.spec.cluster import MemberSpec
-from etcdpilot.model.spec.pods import CONTAINER, object_name, peer_service
-from etcdpilot.rendering.helper_pods import helper_pod, helper_selector, secret_of_pod
+from etcdpilot.model.spec.cluster_spec import MemberSpec
+from etcdpilot.model.spec.pod_spec import CONTAINER, object_name, peer_service
+from etcdpilot.rendering.helper_pod_objects import helper_pod, helper_selector, secret_of_pod
 from etcdpilot.rendering.pods import Document, member_resources, pods_of
 
 START_SECONDS = 300.0  # for a new node, a new volume and a download

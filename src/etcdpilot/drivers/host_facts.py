@@ -5,14 +5,14 @@ import re
 from collections.abc import Iterable
 from copy import replace
 
-from etcdpilot.hosts.interface import HostFacts, HostQuery
+from etcdpilot.hosts.host_interface import HostFacts, HostQuery
 from etcdpilot.libs.wal.head import owner
 from etcdpilot.model.addresses import MemberUrl, is_address
 from etcdpilot.model.etcd.versions import Version
 from etcdpilot.model.knowledge import Absent, Known, Unknown
 from etcdpilot.model.spec.certificates import CertificateFacts
-from etcdpilot.model.spec.cluster import ClusterSpec, MemberSpec
-from etcdpilot.model.spec.files import (
+from etcdpilot.model.spec.cluster_spec import ClusterSpec, MemberSpec
+from etcdpilot.model.spec.host_files import (
     Content,
     FileObservation,
     FileSpec,

@@ -5,10 +5,10 @@ from dataclasses import dataclass
 from etcdpilot.drivers.pod_claims import Claim, claims_in
 from etcdpilot.drivers.pod_namespace import InNamespace
 from etcdpilot.hosts.data_directory.kept_deletion import GuardAnswer
-from etcdpilot.kube.interface import CLAIM, POD, STATEFUL_SET
+from etcdpilot.kube.api_types import CLAIM, POD, STATEFUL_SET
 from etcdpilot.model.reports.pruned_copies import Hold
-from etcdpilot.model.spec.pods import COMPONENT_LABEL, ClaimState
-from etcdpilot.rendering.helper_pods import HELPER
+from etcdpilot.model.spec.pod_spec import COMPONENT_LABEL, ClaimState
+from etcdpilot.rendering.helper_pod_objects import HELPER
 
 
 @dataclass(frozen=True)

@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING, Protocol
 
 from msgspec import Struct
 
-from etcdpilot.kube.interface import KubeNotFound, KubeRejected
+from etcdpilot.kube.api_types import KubeNotFound, KubeRejected
 from etcdpilot.libs.log_formats import parse_record, unwrap
 from etcdpilot.model.errors import HostFailed
 from etcdpilot.model.spec.containers import ENGINE_LOG, OWN_ENGINE
@@ -19,7 +19,7 @@ from etcdpilot.model.state.installed import LogSource
 
 if TYPE_CHECKING:
     from etcdpilot.hosts.scripts.failed_start_scripts import RunScript
-    from etcdpilot.kube.client import KubeApi
+    from etcdpilot.kube.api_client import KubeApi
 
 PAUSE = 1.0  # seconds between two looks for new lines
 AFTER_RESTART = 1000  # lines

@@ -10,17 +10,17 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import TYPE_CHECKING
 
+from etcdpilot.drivers.driver_interface import Driver
 from etcdpilot.drivers.host_facts import host_observation, question_for
-from etcdpilot.drivers.interface import Driver
 from etcdpilot.hosts.cluster_hosts import ClusterHosts
 from etcdpilot.hosts.data_directory.v2_store import MISSING, NONE, verdict
-from etcdpilot.hosts.interface import Host, HostQuery
+from etcdpilot.hosts.host_interface import Host, HostQuery
 from etcdpilot.hosts.scripts.uninstall import Installation
 from etcdpilot.hosts.setup.probe_listener import Trial
 from etcdpilot.model.knowledge import Absent, Known, Unknown
 from etcdpilot.model.reports.starts import MemberLocation
-from etcdpilot.model.spec.cluster import ClusterSpec, MemberSpec
-from etcdpilot.model.spec.files import FileSpec, FileToWrite
+from etcdpilot.model.spec.cluster_spec import ClusterSpec, MemberSpec
+from etcdpilot.model.spec.host_files import FileSpec, FileToWrite
 from etcdpilot.model.state.installed import LogSource
 from etcdpilot.model.state.observation import HostObservation
 from etcdpilot.rendering.process_options import running_options

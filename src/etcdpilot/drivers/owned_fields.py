@@ -11,10 +11,10 @@ from typing import Any
 
 from msgspec import Struct
 
-from etcdpilot.kube.client import KubeApi, address_of
-from etcdpilot.kube.interface import KubeObject, KubeRejected
+from etcdpilot.kube.api_client import KubeApi, address_of
+from etcdpilot.kube.api_types import KubeObject, KubeRejected
 from etcdpilot.kube.objects import annotations_of, selector_text
-from etcdpilot.model.spec.pods import VOTER_LABEL, amount
+from etcdpilot.model.spec.pod_spec import VOTER_LABEL, amount
 from etcdpilot.model.state.edited_objects import WRITTEN_ANNOTATION
 
 Path = tuple[str, ...]

@@ -11,8 +11,8 @@ from contextlib import suppress
 from etcdpilot.drivers import pod_facts
 from etcdpilot.drivers.pod_claims import Claims
 from etcdpilot.drivers.pod_objects import MemberObjects
-from etcdpilot.kube.client import KubeApi
-from etcdpilot.kube.interface import (
+from etcdpilot.kube.api_client import KubeApi
+from etcdpilot.kube.api_types import (
     POD,
     KubeConflict,
     KubeFailed,
@@ -23,7 +23,7 @@ from etcdpilot.kube.interface import (
 from etcdpilot.kube.objects import IMAGE_FAILURES, annotations_of, items, name_of, part
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import HostFailed
-from etcdpilot.model.spec.pods import CONTAINER, ClaimState, amount
+from etcdpilot.model.spec.pod_spec import CONTAINER, ClaimState, amount
 from etcdpilot.rendering.pods import RELEASE_ANNOTATION, head, pods_of
 
 PULL_SECONDS, PAUSE_SECONDS = 600, 0.25

@@ -8,12 +8,12 @@ from dataclasses import dataclass
 from datetime import datetime
 
 from etcdpilot.drivers.pod_namespace import InNamespace
-from etcdpilot.kube.interface import CLAIM, STATEFUL_SET, KubeForbidden, KubeObject, KubeRejected
+from etcdpilot.kube.api_types import CLAIM, STATEFUL_SET, KubeForbidden, KubeObject, KubeRejected
 from etcdpilot.kube.objects import annotations_of, name_of
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import HostFailed
-from etcdpilot.model.spec.cluster import MemberSpec
-from etcdpilot.model.spec.pods import (
+from etcdpilot.model.spec.cluster_spec import MemberSpec
+from etcdpilot.model.spec.pod_spec import (
     DATA_LABEL,
     GROUP,
     MEMBER_LABEL,

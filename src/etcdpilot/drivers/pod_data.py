@@ -14,8 +14,8 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from etcdpilot.drivers import pod_facts
+from etcdpilot.drivers.driver_interface import Driver
 from etcdpilot.drivers.helper_pods import HelperPods
-from etcdpilot.drivers.interface import Driver
 from etcdpilot.drivers.pod_claims import (
     ASIDE_ANNOTATION,
     DIRECTORY_ANNOTATION,
@@ -32,18 +32,18 @@ from etcdpilot.hosts.data_directory import v2_store
 from etcdpilot.hosts.data_directory.data_download import KEPT, last_wal
 from etcdpilot.hosts.scripts.failed_start_scripts import RunScript
 from etcdpilot.hosts.setup.stand_in_run import StandIn
-from etcdpilot.kube.interface import CLAIM, POD, KubeForbidden, KubeObject
+from etcdpilot.kube.api_types import CLAIM, POD, KubeForbidden, KubeObject
 from etcdpilot.kube.objects import name_of
 from etcdpilot.model.advice import Remedy
 from etcdpilot.model.errors import HostFailed, VolumeIsEmpty
 from etcdpilot.model.knowledge import Absent, Known, Unknown
-from etcdpilot.model.spec import pods
-from etcdpilot.model.spec.cluster import MemberSpec
+from etcdpilot.model.spec import pod_spec
+from etcdpilot.model.spec.cluster_spec import MemberSpec
 from etcdpilot.model.staged_data import NewMemberData
-from etcdpilot.rendering import helper_pods
+from etcdpilot.rendering import helper_pod_objects
 from etcdpilot.rendering.pods import pods_of
 
-NODE_ANNOTATION = f"{pods.GROUP}/restored-on"
+NODE_ANNOTATION = f"{pod_spec.GROUP}/restored-on"
 STALLED_SECONDS = 120.0
 NEEDS_TOOLS = Remedy(
     "To read a volume, etcdpilot needs an image with sh, cat and sleep. Name one that your nodes can "
@@ -81,7 +81,7 @@ class PodData(InNamespace, Driver):
 
     @property
     def pod_name(self) -> str:
-        return pods.pod_name(self.wanted.name, self.member.name)
+        return pod_spec.pod_name(self.wanted.name, self.member.name)
 
     async def own_pod(self) -> KubeObject | None:
         return await self.api.get(POD, self.namespace, self.pod_name)
@@ -94,7 +94,9 @@ class PodData(InNamespace, Driver):
         if claim.is_ready:
             return
         name, taken = self.helpers.new_name("load"), await self._nodes_of_others(new.mark)
-        parts = helper_pods.filling(self.wanted, self.member, claim.name, claim.directory, taken)
+        parts = helper_pod_objects.filling(
+            self.wanted, self.member, claim.name, claim.directory, taken
+        )
         async with for_etcds_tool(new) as given, self.helpers.running(name, parts) as pod:
             await self.claims.note(claim, {NODE_ANNOTATION: pod["spec"]["nodeName"]}, claim.state)
             flags = (f"--data-dir={self.member.paths.data}", *given.flags)
@@ -105,11 +107,11 @@ class PodData(InNamespace, Driver):
     async def too_small_volume(self, needed: int, *, joins: bool) -> str:
         """Not every StorageClass enforces sizes, so a member may join with one that others have."""
         wanted = pods_of(self.wanted).storage_size
-        if pods.amount(wanted) >= needed:
+        if pod_spec.amount(wanted) >= needed:
             return ""
         for member in self.wanted.members if joins else ():
             claim = await Claims(self.wanted, member).current()
-            if claim and claim.member_id and pods.amount(claim.size) <= pods.amount(wanted):
+            if claim and claim.member_id and pod_spec.amount(claim.size) <= pod_spec.amount(wanted):
                 return ""
         return wanted
 
@@ -118,16 +120,18 @@ class PodData(InNamespace, Driver):
         needs an empty one, and nothing in the image can delete files."""
         found = None
         for claim in await self.claims.all():
-            if claim.state is not pods.ClaimState.PREPARED or claim.is_going:
+            if claim.state is not pod_spec.ClaimState.PREPARED or claim.is_going:
                 continue
             if claim.is_ready and claim.mark == mark:
                 return claim
             if claim.is_ready or found is not None or self.claims.needs_new_claim(claim):
-                await self.claims.note(claim, {ASIDE_ANNOTATION: "unused"}, pods.ClaimState.ASIDE)
+                await self.claims.note(
+                    claim, {ASIDE_ANNOTATION: "unused"}, pod_spec.ClaimState.ASIDE
+                )
             else:
                 found = claim
         if found is None:
-            return await self.claims.create(pods.ClaimState.PREPARED, mark=mark)
+            return await self.claims.create(pod_spec.ClaimState.PREPARED, mark=mark)
         await self.claims.grow(found, pods_of(self.wanted).storage_size)
         directory = f"{found.name}-{secrets.token_hex(4)}"
         notes = {MARK_ANNOTATION: mark, DIRECTORY_ANNOTATION: directory}
@@ -135,7 +139,7 @@ class PodData(InNamespace, Driver):
 
     async def _nodes_of_others(self, mark: str) -> list[str]:
         """Where this restore has put other members. A local volume keeps them there."""
-        others = f"{pods.CLUSTER_LABEL}={self.wanted.name},{pods.MEMBER_LABEL}!={self.member.name}"
+        others = f"{pod_spec.CLUSTER_LABEL}={self.wanted.name},{pod_spec.MEMBER_LABEL}!={self.member.name}"
         claims = map(Claim, await self.api.list(CLAIM, self.namespace, labels=others))
         nodes = (x.noted(NODE_ANNOTATION) for x in claims if x.mark == mark and x.is_ready)
         return sorted(filter(None, nodes))
@@ -144,13 +148,15 @@ class PodData(InNamespace, Driver):
         """No member has used such a claim. Whoever may not delete it sets it aside."""
         await self.hosts.require_lock()
         for claim in await self.claims.all():
-            if claim.state is not pods.ClaimState.PREPARED:
+            if claim.state is not pod_spec.ClaimState.PREPARED:
                 continue
             uid = claim.document["metadata"]["uid"]
             try:
                 await self.api.delete(CLAIM, self.namespace, claim.name, uid=uid)
             except KubeForbidden:
-                await self.claims.note(claim, {ASIDE_ANNOTATION: "unused"}, pods.ClaimState.ASIDE)
+                await self.claims.note(
+                    claim, {ASIDE_ANNOTATION: "unused"}, pod_spec.ClaimState.ASIDE
+                )
 
     async def swap(self, mark: str) -> str:
         await self.hosts.require_lock()
@@ -158,7 +164,7 @@ class PodData(InNamespace, Driver):
         current = Claim.current_of(claims)
         if current is not None and current.mark == mark:
             return ""
-        prepared = (x for x in claims if x.state is pods.ClaimState.PREPARED and x.mark == mark)
+        prepared = (x for x in claims if x.state is pod_spec.ClaimState.PREPARED and x.mark == mark)
         if (ready := next((x for x in prepared if x.is_ready and not x.is_going), None)) is None:
             raise HostFailed(
                 name,
@@ -182,17 +188,19 @@ class PodData(InNamespace, Driver):
         With a `claim`, it mounts that one, and disturbs no other command.
         """
         alone, claim = claim is None, claim or await self.claims.current()
-        pod = None if claim and claim.state is pods.ClaimState.ASIDE else await self.own_pod()
+        pod = None if claim and claim.state is pod_spec.ClaimState.ASIDE else await self.own_pod()
         if claim is None or claim.is_going:  # Kubernetes gives such a claim to no new pod
             name = self.member.name
             raise HostFailed(name, f"The volume of {name} was deleted, so it cannot be read.")
         node = pod["spec"].get("nodeName", "") if pod else ""
         name = self.helpers.new_name(job)
-        container, spec = helper_pods.reading(
+        container, spec = helper_pod_objects.reading(
             self.wanted, claim.name, claim.directory, node, writes=changes
         )
         if claim.has_no_volume and not node:
-            spec |= {"affinity": helper_pods.where_the_member_fits(self.wanted, self.member, ())}
+            spec |= {
+                "affinity": helper_pod_objects.where_the_member_fits(self.wanted, self.member, ())
+            }
         async with self.helpers.running(
             name, (container, spec), image_advice=NEEDS_TOOLS, alone=alone
         ):
@@ -252,11 +260,13 @@ class PodData(InNamespace, Driver):
         pod = await self.own_pod()
         if pod is None or not pod_facts.runs(pod):
             return Unknown("Its pod does not run.")
-        words = v2_store.arguments(f"{pods.BINARIES}/etcdutl", self.member.paths.data)
+        words = v2_store.arguments(f"{pod_spec.BINARIES}/etcdutl", self.member.paths.data)
         try:
             async with asyncio.timeout(v2_store.SECONDS):
                 name = name_of(pod)
-                done = await self.api.exec(self.namespace, name, words, container=pods.CONTAINER)
+                done = await self.api.exec(
+                    self.namespace, name, words, container=pod_spec.CONTAINER
+                )
         except TimeoutError:
             return Unknown("etcdutl took too long.")
         if not done.code:
@@ -273,7 +283,7 @@ class PodData(InNamespace, Driver):
         claim, name = await self.claims.current(), self.helpers.new_name("auth")
         assert claim is not None
         volume = (claim.name, claim.directory)
-        parts = helper_pods.standing_in(
+        parts = helper_pod_objects.standing_in(
             self.wanted, self.member, name, other.options, volume, running
         )
         async with self.helpers.running(name, parts, files=other.files) as pod:

@@ -5,8 +5,8 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 
 from etcdpilot.drivers.pod_objects import MemberObjects
-from etcdpilot.kube.client import KubeApi
-from etcdpilot.kube.interface import EVENT, KubeFailed, KubeObject
+from etcdpilot.kube.api_client import KubeApi
+from etcdpilot.kube.api_types import EVENT, KubeFailed, KubeObject
 from etcdpilot.kube.objects import BLOCKING_EVENTS, last_seen, part
 
 NODE_COMES = ("TriggeredScaleUp", "Nominated")  # of the Cluster Autoscaler, and of Karpenter

@@ -12,13 +12,13 @@ from etcdpilot.drivers import host_facts
 from etcdpilot.drivers.pod_claims import claims_in
 from etcdpilot.drivers.pod_delays import PodDelay
 from etcdpilot.drivers.pod_objects import MemberObjects
-from etcdpilot.kube.interface import KubeObject
+from etcdpilot.kube.api_types import KubeObject
 from etcdpilot.kube.objects import IMAGE_FAILURES, annotations_of, items, name_of
 from etcdpilot.model.errors import HostFailed
 from etcdpilot.model.etcd.versions import Version
 from etcdpilot.model.knowledge import Absent, Known, Unknown
-from etcdpilot.model.spec.files import FileObservation
-from etcdpilot.model.spec.pods import CONTAINER, ClaimState, amount
+from etcdpilot.model.spec.host_files import FileObservation
+from etcdpilot.model.spec.pod_spec import CONTAINER, ClaimState, amount
 from etcdpilot.model.state.edited_objects import Drift
 from etcdpilot.model.state.observation import (
     DataObservation,
@@ -27,7 +27,7 @@ from etcdpilot.model.state.observation import (
     Process,
     ServiceObservation,
 )
-from etcdpilot.model.state.pods import DeletedClaim, MemberPod
+from etcdpilot.model.state.pod_state import DeletedClaim, MemberPod
 from etcdpilot.rendering.pods import NO_DATA, RELEASE_ANNOTATION, STATEFUL_SET_FILE, pods_of
 
 PASSING = ("ContainerCreating", "PodInitializing", "CrashLoopBackOff")  # the log explains a crash

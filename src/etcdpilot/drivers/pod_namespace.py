@@ -3,8 +3,8 @@
 from dataclasses import dataclass
 
 from etcdpilot.hosts.cluster_hosts import kube_of
-from etcdpilot.kube.client import KubeApi
-from etcdpilot.model.spec.cluster import ClusterSpec
+from etcdpilot.kube.api_client import KubeApi
+from etcdpilot.model.spec.cluster_spec import ClusterSpec
 from etcdpilot.rendering.pods import pods_of
 
 

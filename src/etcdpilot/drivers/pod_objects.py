@@ -9,19 +9,19 @@ from dataclasses import dataclass
 from etcdpilot.drivers.owned_fields import differences, edits_of, is_marked
 from etcdpilot.drivers.pod_claims import Claim, Claims
 from etcdpilot.hosts.secret_host import contents_of
-from etcdpilot.kube.client import KubeApi
-from etcdpilot.kube.interface import CONFIG_MAP, POD, SECRET, STATEFUL_SET, KubeObject
+from etcdpilot.kube.api_client import KubeApi
+from etcdpilot.kube.api_types import CONFIG_MAP, POD, SECRET, STATEFUL_SET, KubeObject
 from etcdpilot.kube.objects import annotations_of, is_seen_terminating, name_of, part
 from etcdpilot.model.errors import HostFailed
 from etcdpilot.model.member_refs import plain_name
-from etcdpilot.model.spec import pods
-from etcdpilot.model.spec.cluster import ClusterSpec, MemberSpec
+from etcdpilot.model.spec import pod_spec
+from etcdpilot.model.spec.cluster_spec import ClusterSpec, MemberSpec
 from etcdpilot.model.state.edited_objects import Drift
 from etcdpilot.model.state.observation import Marker
 from etcdpilot.rendering.marker import read_marker
 from etcdpilot.rendering.pods import STATEFUL_SET_FILE, data_mount, data_volume, pods_of
 
-SETTINGS_ANNOTATION = f"{pods.GROUP}/settings"  # of a pod: the digest of what it was made from
+SETTINGS_ANNOTATION = f"{pod_spec.GROUP}/settings"  # of a pod: the digest of what it was made from
 
 
 @dataclass(frozen=True)
@@ -43,14 +43,14 @@ class MemberObjects:
     async def read(cls, api: KubeApi, wanted: ClusterSpec, member: MemberSpec) -> MemberObjects:
         cluster, name = wanted.name, plain_name(member.name)
         places = (
-            (CONFIG_MAP, pods.object_name(cluster, name)),
-            (SECRET, pods.secret_name(cluster, name)),
-            (STATEFUL_SET, pods.object_name(cluster, name)),
-            (POD, pods.pod_name(cluster, name)),
+            (CONFIG_MAP, pod_spec.object_name(cluster, name)),
+            (SECRET, pod_spec.secret_name(cluster, name)),
+            (STATEFUL_SET, pod_spec.object_name(cluster, name)),
+            (POD, pod_spec.pod_name(cluster, name)),
         )
         getting = (api.get(kind, pods_of(wanted).namespace, called) for kind, called in places)
         found, claims = await asyncio.gather(asyncio.gather(*getting), Claims(wanted, member).all())
-        own = {pods.CLUSTER_LABEL: cluster, pods.MEMBER_LABEL: name}
+        own = {pod_spec.CLUSTER_LABEL: cluster, pod_spec.MEMBER_LABEL: name}
         strangers = [each for each in found if each and not has_labels(each, own)]
         settings, secret, stateful_set, pod = (None if x in strangers else x for x in found)
         stranger = reference(strangers[0]) if strangers else ""
@@ -77,7 +77,7 @@ class MemberObjects:
         try:
             document: KubeObject = json.loads(data_of(self.settings)[name])
         except KeyError, ValueError:
-            place = pods.object_name(self.wanted.name, self.member.name)
+            place = pod_spec.object_name(self.wanted.name, self.member.name)
             raise HostFailed(
                 self.member.name, f"{name} in configmap/{place} is missing or damaged."
             ) from None
@@ -88,7 +88,7 @@ class MemberObjects:
         assert self.claim is not None
         document = self.document(STATEFUL_SET_FILE)
         template = document["spec"]["template"]
-        template["metadata"]["labels"][pods.VOTER_LABEL] = str(self.must_have_data).lower()
+        template["metadata"]["labels"][pod_spec.VOTER_LABEL] = str(self.must_have_data).lower()
         template["metadata"]["annotations"][SETTINGS_ANNOTATION] = self.digest
         template["spec"]["volumes"].append(data_volume(self.claim.name))
         template["spec"]["containers"][0]["volumeMounts"].append(data_mount(self.claim.directory))
@@ -157,7 +157,7 @@ class MemberObjects:
     def is_labelled_voter(self) -> bool:
         """Its pod, and the template of the next one, as far as they exist."""
         template = self.stateful_set["spec"]["template"] if self.stateful_set else None
-        return all(has_labels(x, {pods.VOTER_LABEL: "true"}) for x in (self.pod, template) if x)
+        return all(has_labels(x, {pod_spec.VOTER_LABEL: "true"}) for x in (self.pod, template) if x)
 
     @property
     def is_wanted_up(self) -> bool:

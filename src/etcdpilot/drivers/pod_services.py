@@ -6,7 +6,7 @@ from collections.abc import Sequence
 from etcdpilot.drivers.owned_fields import edits_of, is_marked, write_owned
 from etcdpilot.drivers.pod_namespace import InNamespace
 from etcdpilot.drivers.pod_objects import has_labels, reference
-from etcdpilot.kube.interface import (
+from etcdpilot.kube.api_types import (
     BUDGET,
     ENDPOINT_SLICE,
     SERVICE,
@@ -15,7 +15,7 @@ from etcdpilot.kube.interface import (
     KubeObject,
 )
 from etcdpilot.kube.objects import items, name_of, part, selects_pods
-from etcdpilot.model.spec.pods import CLIENT_PORT, CLUSTER_LABEL, client_service, peer_service
+from etcdpilot.model.spec.pod_spec import CLIENT_PORT, CLUSTER_LABEL, client_service, peer_service
 from etcdpilot.model.state.edited_objects import Drift
 from etcdpilot.rendering.pods import budget, members_of, services, template_labels, voters_of
 

@@ -15,15 +15,15 @@ from pathlib import Path
 from etcdpilot.drivers.helper_pods import HelperPods
 from etcdpilot.files.atomic_writes import writing
 from etcdpilot.files.scratch import scratch_folder
-from etcdpilot.kube.interface import KubeUnreachable, PodStream
+from etcdpilot.kube.api_types import KubeUnreachable, PodStream
 from etcdpilot.libs.identifiers import cluster_id, member_id
 from etcdpilot.libs.varint import varint
 from etcdpilot.model.etcd.versions import Version
 from etcdpilot.model.reports.progress import metering
-from etcdpilot.model.spec.pods import BINARIES, PEER_PORT
+from etcdpilot.model.spec.pod_spec import BINARIES, PEER_PORT
 from etcdpilot.model.staged_data import NewMemberData
 from etcdpilot.model.state.restore_record import can_bump
-from etcdpilot.rendering.helper_pods import RECEIVER_TOKEN, RECEIVER_URL, SCRATCH
+from etcdpilot.rendering.helper_pod_objects import RECEIVER_TOKEN, RECEIVER_URL, SCRATCH
 
 RECEIVED = f"{SCRATCH}/etcd/member/snap/{1:016x}.snap.db"
 PIECE = 1 << 18

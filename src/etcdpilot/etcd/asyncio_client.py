@@ -7,10 +7,10 @@ from collections.abc import AsyncGenerator, Iterable
 from contextlib import AbstractAsyncContextManager
 from typing import TYPE_CHECKING
 
-from etcdpilot.etcd import client as core
+from etcdpilot.etcd import core_client as core
 from etcdpilot.etcd.api.kv import Kv
 from etcdpilot.etcd.api.txn import SortBy
-from etcdpilot.etcd.client import TIMEOUT_SECONDS
+from etcdpilot.etcd.core_client import TIMEOUT_SECONDS
 from etcdpilot.etcd.endpoints import Endpoint
 from etcdpilot.etcd.keys import queue_of
 from etcdpilot.etcd.other_names import with_hints

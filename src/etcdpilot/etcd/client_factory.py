@@ -7,7 +7,7 @@ from collections.abc import Iterable, Mapping
 from pathlib import Path
 from typing import TYPE_CHECKING, TypedDict
 
-from etcdpilot.etcd.client import TIMEOUT_SECONDS
+from etcdpilot.etcd.core_client import TIMEOUT_SECONDS
 from etcdpilot.etcd.endpoints import Endpoint
 from etcdpilot.etcd.transport.channels import Tls
 from etcdpilot.model.errors import SpecError

@@ -17,13 +17,13 @@ from etcdpilot.etcd.transport.probe_deadlines import scaled
 from etcdpilot.model.etcd.capabilities import RaftRoles
 
 if TYPE_CHECKING:
-    from etcdpilot.etcd.client import CoreClient
+    from etcdpilot.etcd.core_client import CoreClient
     from etcdpilot.etcd.transport.channels import Tls
     from etcdpilot.etcd.transport.token_login import Password
     from etcdpilot.model.advice import Advice
     from etcdpilot.model.etcd.comparison import MatchingKeys
     from etcdpilot.model.reports.member_blocks import MemberBlock
-    from etcdpilot.model.reports.pods import PodsEvidence
+    from etcdpilot.model.reports.pod_conditions import PodsEvidence
     from etcdpilot.model.state.installed import InstalledMember
 
 CONNECT_SECONDS = 0.8
@@ -198,7 +198,7 @@ class ClusterConnection:
 
     def client(self) -> CoreClient:
         if self._client is None:
-            from etcdpilot.etcd.client import CoreClient
+            from etcdpilot.etcd.core_client import CoreClient
 
             self._client = CoreClient(
                 self.usable,

@@ -22,7 +22,7 @@ from etcdpilot.etcd.api.maintenance import Maintenance
 from etcdpilot.etcd.api.member_list import ClusterService
 from etcdpilot.etcd.api.watch import Watcher
 from etcdpilot.etcd.asyncio_client import Client
-from etcdpilot.etcd.client import TIMEOUT_SECONDS
+from etcdpilot.etcd.core_client import TIMEOUT_SECONDS
 from etcdpilot.etcd.endpoints import Endpoint
 from etcdpilot.etcd.other_names import no_attribute, with_hints
 from etcdpilot.etcd.recipes.claims import CancelWhen, Held, LockClaim, lock_lost

@@ -1,4 +1,4 @@
-"""Machines behind one interface: `local.py` for this one, `ssh.py` for others."""
+"""Machines behind one interface: `local_host.py` for this one, `ssh.py` for others."""
 
 import sys
 import warnings

@@ -9,14 +9,14 @@ from etcdpilot.etcd.transport import dialer
 from etcdpilot.etcd.transport.probe_deadlines import IF_SLOW
 from etcdpilot.hosts.member_routes import MemberRoutes
 from etcdpilot.model.errors import HostFailed
-from etcdpilot.model.spec.cluster import ClusterSpec, HostKind, MemberSpec
+from etcdpilot.model.spec.cluster_spec import ClusterSpec, HostKind, MemberSpec
 
 if TYPE_CHECKING:
-    from etcdpilot.hosts.interface import Host
+    from etcdpilot.hosts.host_interface import Host
     from etcdpilot.hosts.lost_host_watch import LostHostWatch
     from etcdpilot.hosts.ssh import SshHost
-    from etcdpilot.kube.client import KubeApi
-    from etcdpilot.model.spec.pods import PodsSpec
+    from etcdpilot.kube.api_client import KubeApi
+    from etcdpilot.model.spec.pod_spec import PodsSpec
 
     Connect = Callable[[MemberSpec], Awaitable[Host]]
 
@@ -150,7 +150,7 @@ def hosts_of(wanted: ClusterSpec) -> ClusterHosts:
     async def connect(member: MemberSpec) -> Host:
         match wanted.kind:
             case HostKind.LOCAL:
-                from etcdpilot.hosts.local import LocalHost
+                from etcdpilot.hosts.local_host import LocalHost
 
                 return LocalHost(member.name, member.paths.config, member.paths.data)
             case HostKind.SSH | HostKind.KUBEADM:

@@ -14,7 +14,7 @@ from etcdpilot.hosts.scripts.shell_words import command
 from etcdpilot.hosts.scripts.write_files import GO_TO, LABEL, SUFFIX
 from etcdpilot.model.errors import HostFailed
 from etcdpilot.model.spec.consumers import SYSTEM_BUNDLES, ConsumerSpec
-from etcdpilot.model.spec.files import FileObservation, FileToWrite
+from etcdpilot.model.spec.host_files import FileObservation, FileToWrite
 
 LOOK_SECONDS = 30.0
 COMMAND_SECONDS = 180.0  # a service may take 90 s to stop

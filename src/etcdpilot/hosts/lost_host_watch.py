@@ -22,7 +22,7 @@ from etcdpilot.hosts.connection.ssh_login import SshLogin
 from etcdpilot.hosts.member_routes import is_behind_jump_host
 from etcdpilot.model.addresses import MemberUrl, is_address
 from etcdpilot.model.errors import EtcdpilotError
-from etcdpilot.model.spec.cluster import MemberSpec
+from etcdpilot.model.spec.cluster_spec import MemberSpec
 
 Address = tuple[str, int]
 FIRST_ROUNDS = 5  # without an answer, after which a host is silent

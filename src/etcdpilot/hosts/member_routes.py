@@ -40,10 +40,10 @@ from etcdpilot.model.reports.client_path_results import (
     describe_tunnels,
 )
 from etcdpilot.model.reports.progress import route_listener
-from etcdpilot.model.spec.cluster import ClusterSpec, MemberSpec
+from etcdpilot.model.spec.cluster_spec import ClusterSpec, MemberSpec
 
 if TYPE_CHECKING:
-    from etcdpilot.hosts.interface import Host
+    from etcdpilot.hosts.host_interface import Host
     from etcdpilot.hosts.ssh import SshHost
 
 NEAR_SECONDS = 0.01
@@ -111,7 +111,7 @@ class MemberRoutes:
             members = routed_members(wanted).values()
             attempts = [self._begin(self._knock(each)) for each in members]
             if not await any_connects(attempts, NEAR_SECONDS):
-                import_module("etcdpilot.etcd.client")  # needed next, and hides the round trip
+                import_module("etcdpilot.etcd.core_client")  # needed next, and hides the round trip
             if not await any_connects(attempts, SILENT_SECONDS):
                 await asyncio.gather(*map(self._try_ssh, members, attempts, strict=False))
         self._announce()

@@ -7,14 +7,14 @@ from collections.abc import Mapping, Sequence
 from msgspec import Struct
 
 from etcdpilot.hosts.cluster_hosts import kube_of
-from etcdpilot.kube.client import KubeApi
-from etcdpilot.kube.interface import NAMESPACE, SECRET, KubeKind, KubeNotFound, KubeObject
+from etcdpilot.kube.api_client import KubeApi
+from etcdpilot.kube.api_types import NAMESPACE, SECRET, KubeKind, KubeNotFound, KubeObject
 from etcdpilot.kube.objects import annotations_of
 from etcdpilot.model.advice import Remedy
 from etcdpilot.model.errors import HostFailed
 from etcdpilot.model.spec.consumers import KEY, WORKLOAD_KINDS, ClientSecret, ConsumerSpec
-from etcdpilot.model.spec.files import FileObservation
-from etcdpilot.model.spec.pods import GROUP
+from etcdpilot.model.spec.host_files import FileObservation
+from etcdpilot.model.spec.pod_spec import GROUP
 
 OWNER_ANNOTATION, WAITING_ANNOTATION = f"{GROUP}/client-of", f"{GROUP}/restart-needed"
 

@@ -12,7 +12,7 @@ from etcdpilot.hosts.connection.shell import Shell
 from etcdpilot.hosts.connection.ssh_login import SshLogin
 from etcdpilot.hosts.connection.tunnels import Forwarding
 from etcdpilot.hosts.data_directory import data_download, data_move
-from etcdpilot.hosts.interface import Binaries, HostFacts, HostQuery
+from etcdpilot.hosts.host_interface import Binaries, HostFacts, HostQuery
 from etcdpilot.hosts.lock_on_host import (
     ACQUIRE,
     RELEASE,
@@ -32,8 +32,8 @@ from etcdpilot.hosts.scripts.programs import REQUIRE
 from etcdpilot.hosts.setup import install_etcd, look_at_host
 from etcdpilot.model.errors import HostFailed
 from etcdpilot.model.reports.progress import DownloadProgress, metering, reported
-from etcdpilot.model.spec.cluster import MemberSpec
-from etcdpilot.model.spec.files import FileToWrite
+from etcdpilot.model.spec.cluster_spec import MemberSpec
+from etcdpilot.model.spec.host_files import FileToWrite
 from etcdpilot.model.state.locks import LockState
 from etcdpilot.releases.local_binaries import ARCHITECTURES
 

@@ -4,7 +4,7 @@ import os
 from functools import lru_cache
 from importlib.util import find_spec
 
-from etcdpilot.kube.client import KubeApi
+from etcdpilot.kube.api_client import KubeApi
 from etcdpilot.model.errors import MissingExtra
 
 

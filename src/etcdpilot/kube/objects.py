@@ -4,8 +4,8 @@ from collections.abc import Mapping
 from datetime import datetime
 from typing import Any
 
-from etcdpilot.kube.client import KubeApi
-from etcdpilot.kube.interface import VOLUME, KubeFailed, KubeObject
+from etcdpilot.kube.api_client import KubeApi
+from etcdpilot.kube.api_types import VOLUME, KubeFailed, KubeObject
 
 BLOCKING_EVENTS = ("FailedMount", "FailedAttachVolume", "FailedCreatePodSandBox")
 # Why a container waits for its image. Only the first may pass with the kubelet's next try.

@@ -23,8 +23,8 @@ from etcdpilot.model.addresses import is_own_machine
 from etcdpilot.model.errors import EtcdpilotError
 
 if TYPE_CHECKING:
-    from etcdpilot.kube.client import KubeApi
-    from etcdpilot.kube.interface import PodStream
+    from etcdpilot.kube.api_client import KubeApi
+    from etcdpilot.kube.api_types import PodStream
 
 POD_NAME = re.compile(r"(?P<pod>[^.]+)\.[^.]+\.(?P<namespace>[^.]+)\.svc(\..*)?")
 PIECE = 1 << 17

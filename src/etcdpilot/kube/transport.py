@@ -21,8 +21,8 @@ import yaml
 from etcdpilot.etcd.transport.tls_context import client_context
 from etcdpilot.files.environment import user_command_environment
 from etcdpilot.files.user_files import read_secret
-from etcdpilot.kube import interface
-from etcdpilot.kube.interface import ANSWER_SECONDS, PASSING, KubeUnauthorized
+from etcdpilot.kube import api_types
+from etcdpilot.kube.api_types import ANSWER_SECONDS, PASSING, KubeUnauthorized
 from etcdpilot.kube.kubeconfig import KubeAccess, KubeCredentials, LoginProgram, first_document
 from etcdpilot.libs.request_log import traced
 from etcdpilot.model.errors import SpecError
@@ -36,12 +36,12 @@ CONNECT_SECONDS = 10.0
 PAUSES = (0.0, 0.25, 0.5, 1.0, 2.0, 4.0)
 REPEAT_SECONDS = 10.0
 BY_STATUS = {
-    401: interface.KubeUnauthorized,
-    403: interface.KubeForbidden,
-    404: interface.KubeNotFound,
-    409: interface.KubeConflict,
-    410: interface.KubeExpired,
-    429: interface.KubeTooBusy,
+    401: api_types.KubeUnauthorized,
+    403: api_types.KubeForbidden,
+    404: api_types.KubeNotFound,
+    409: api_types.KubeConflict,
+    410: api_types.KubeExpired,
+    429: api_types.KubeTooBusy,
 }
 BROKEN = (httpx2.ReadError, httpx2.WriteError, httpx2.RemoteProtocolError)
 NOT_CONNECTED = (httpx2.ConnectError, httpx2.ConnectTimeout, httpx2.ProxyError)
@@ -274,19 +274,19 @@ class KubeTransport:
         except (httpx2.TransportError, OSError) as error:
             raise self.unreachable(doing, cause_of(error)) from None
 
-    def unreachable(self, doing: str, cause: str) -> interface.KubeUnreachable:
+    def unreachable(self, doing: str, cause: str) -> api_types.KubeUnreachable:
         access = self._access
         way = f" through the proxy {urlsplit(access.proxy).hostname}" if access.proxy else ""
-        return interface.KubeUnreachable(
+        return api_types.KubeUnreachable(
             access.server,
             f"Cannot {doing}: Kubernetes at {access.server} is unreachable from here{way}.",
             why=cause,
             remedy=f"Check the network, and that {access.source} is the right one.",
         )
 
-    def refusal(self, doing: str, status: int, message: str) -> interface.KubeFailed:
+    def refusal(self, doing: str, status: int, message: str) -> api_types.KubeFailed:
         access = self._access
-        usual = interface.KubeRejected if 400 <= status < 500 else interface.KubeUnreachable
+        usual = api_types.KubeRejected if 400 <= status < 500 else api_types.KubeUnreachable
         what, remedy = f"Cannot {doing}.", ""
         if status == 401:
             what = f"Cannot {doing}: Kubernetes does not accept the login of {access.source}."

@@ -13,8 +13,8 @@ from wsproto.connection import Connection, ConnectionType
 from wsproto.events import BytesMessage, CloseConnection, Event, Ping
 from wsproto.utilities import ProtocolError
 
+from etcdpilot.kube.api_types import OF_KUBELET
 from etcdpilot.kube.background import there
-from etcdpilot.kube.interface import OF_KUBELET
 from etcdpilot.kube.transport import KubeTransport
 
 V4, V5 = "v4.channel.k8s.io", "v5.channel.k8s.io"

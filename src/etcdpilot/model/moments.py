@@ -6,7 +6,7 @@ from datetime import datetime, timedelta
 from msgspec import Struct
 
 from etcdpilot.model.json_values import AwareTime
-from etcdpilot.model.spec.backups import duration_of
+from etcdpilot.model.spec.backup_settings import duration_of
 
 LATEST = "latest"
 SAME_ATTEMPT = timedelta(hours=1)

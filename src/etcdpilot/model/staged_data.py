@@ -7,10 +7,10 @@ from typing import Self
 
 from msgspec import Struct
 
-from etcdpilot.libs.snapshot.values import KeysHash
+from etcdpilot.libs.snapshot.snapshot_values import KeysHash
 from etcdpilot.model.etcd.versions import Version
 from etcdpilot.model.reports.starts import ListedFile
-from etcdpilot.model.spec.cluster import Automatic, Source
+from etcdpilot.model.spec.cluster_spec import Automatic, Source
 from etcdpilot.model.state.rebuild_record import WrittenCluster
 from etcdpilot.model.state.restore_record import RestoreSource, identity_of
 

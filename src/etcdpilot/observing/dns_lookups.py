@@ -17,7 +17,7 @@ from etcdpilot.hosts.cluster_hosts import ClusterHosts
 from etcdpilot.model.addresses import MemberUrl, is_address
 from etcdpilot.model.errors import SpecError
 from etcdpilot.model.reports.dns_answers import NamesObservation, Otherwise, SrvTarget
-from etcdpilot.model.spec.cluster import ClusterSpec, Dns, MemberSpec
+from etcdpilot.model.spec.cluster_spec import ClusterSpec, Dns, MemberSpec
 from etcdpilot.observing.starts.service_states import look_at_service
 from etcdpilot.rendering.dns_records import service_name
 

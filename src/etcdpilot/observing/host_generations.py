@@ -12,7 +12,7 @@ from etcdpilot.libs.prompts import timeout_after_questions
 from etcdpilot.model.errors import HostFailed
 from etcdpilot.model.inputs import CLUSTER_FILE
 from etcdpilot.model.json_values import from_json
-from etcdpilot.model.spec.cluster import ClusterSpec
+from etcdpilot.model.spec.cluster_spec import ClusterSpec
 from etcdpilot.model.state.generations import Generation
 from etcdpilot.rendering.marker import generation_path
 

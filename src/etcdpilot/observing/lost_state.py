@@ -5,14 +5,14 @@ import asyncio
 import hashlib
 from contextlib import suppress
 
-from etcdpilot.drivers.registry import driver_of
+from etcdpilot.drivers.driver_registry import driver_of
 from etcdpilot.etcd.cluster_connection import TlsCredentials
 from etcdpilot.hosts.cluster_hosts import ClusterHosts
 from etcdpilot.model.errors import HostFailed
 from etcdpilot.model.knowledge import Known
-from etcdpilot.model.spec.cluster import ClusterSpec, MemberSpec
+from etcdpilot.model.spec.cluster_spec import ClusterSpec, MemberSpec
 from etcdpilot.model.state.observation import HostObservation, Marker, Observation
-from etcdpilot.observing.recorded_state import can_be_used
+from etcdpilot.observing.state_reading import can_be_used
 from etcdpilot.state.directory import KeptPair
 from etcdpilot.state.records import Identity
 

@@ -17,7 +17,7 @@ from etcdpilot.hosts.setup.service_trial import service_problem
 from etcdpilot.model.addresses import MemberUrl, is_address
 from etcdpilot.model.errors import HostFailed
 from etcdpilot.model.reports.host_checks import Firewall, HostConditions, Link
-from etcdpilot.model.spec.cluster import MemberSpec
+from etcdpilot.model.spec.cluster_spec import MemberSpec
 from etcdpilot.model.state.locks import printable
 from etcdpilot.observing.dns_lookups import host_of
 from etcdpilot.observing.probes import open_ports

@@ -12,14 +12,14 @@ from etcdpilot.libs.identifiers import as_hex
 from etcdpilot.libs.snapshot.bbolt import BoltFile, Corrupt, Leaf
 from etcdpilot.libs.snapshot.cluster_identity import is_of_cluster
 from etcdpilot.libs.snapshot.hashes import hash_of_keys
+from etcdpilot.libs.snapshot.key_records import REVISION
 from etcdpilot.libs.snapshot.live_records import LiveRecords
 from etcdpilot.libs.snapshot.mvcc import newest_record
-from etcdpilot.libs.snapshot.records import REVISION
 from etcdpilot.libs.snapshot.sizes import sizes_by_prefix
+from etcdpilot.libs.snapshot.snapshot_values import Expected, FaultKind, KeysHash, Manifest, Verdict
 from etcdpilot.libs.snapshot.table_values import AlarmKind, StoredAlarm, Tables
 from etcdpilot.libs.snapshot.tables import read_tables
 from etcdpilot.libs.snapshot.trailer import DIGEST, read_trailer
-from etcdpilot.libs.snapshot.values import Expected, FaultKind, KeysHash, Manifest, Verdict
 from etcdpilot.libs.snapshot.verify import verify
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.code_names import RESTORE_SNAPSHOT_GONE

@@ -1,7 +1,7 @@
 """Tells by a marker or by data whether something belongs to this cluster."""
 
 from etcdpilot.model.knowledge import Known
-from etcdpilot.model.spec.cluster import ClusterSpec
+from etcdpilot.model.spec.cluster_spec import ClusterSpec
 from etcdpilot.model.state.observation import HostObservation, InstalledEtcd, Marker
 from etcdpilot.model.state.recorded_state import RecordedState
 from etcdpilot.model.state.restore_record import token_hash

@@ -5,11 +5,11 @@ from collections.abc import Iterator
 
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.plans.plans import PlanningInput, Refusal
-from etcdpilot.model.spec.cluster import MemberSpec
-from etcdpilot.model.spec.files import FileSpec
+from etcdpilot.model.spec.cluster_spec import MemberSpec
+from etcdpilot.model.spec.host_files import FileSpec
 from etcdpilot.model.state.installed import POD_LOG
 from etcdpilot.model.state.observation import HostObservation
-from etcdpilot.platforms.systemd import SystemdHosts
+from etcdpilot.platforms.systemd_platform import SystemdHosts
 from etcdpilot.rendering.options import Options
 
 

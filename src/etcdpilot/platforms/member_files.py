@@ -4,12 +4,12 @@ from contextlib import suppress
 from copy import replace
 
 from etcdpilot.model.member_refs import plain_name
-from etcdpilot.model.spec.cluster import ClusterSpec, MemberSpec
-from etcdpilot.model.spec.files import Files, FileSpec, ProvidedFile, Text
+from etcdpilot.model.spec.cluster_spec import ClusterSpec, MemberSpec
+from etcdpilot.model.spec.host_files import Files, FileSpec, ProvidedFile, Text
 from etcdpilot.model.state.observation import Marker, Observation
 from etcdpilot.model.state.recorded_state import RecordedState
 from etcdpilot.model.state.restore_record import token_hash
-from etcdpilot.platforms.registry import platform_of
+from etcdpilot.platforms.platform_registry import platform_of
 from etcdpilot.rendering.certificate_files import (
     certificate_files,
     files_owner,

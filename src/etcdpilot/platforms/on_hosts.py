@@ -4,13 +4,13 @@ from collections.abc import Iterator, Sequence
 
 from etcdpilot.model.advice import Remedy
 from etcdpilot.model.plans.plans import PlanningInput, Refusal
-from etcdpilot.model.spec.cluster import MemberSpec
-from etcdpilot.model.spec.files import FileSpec, InstalledFile, Text
+from etcdpilot.model.spec.cluster_spec import MemberSpec
+from etcdpilot.model.spec.host_files import FileSpec, InstalledFile, Text
 from etcdpilot.model.spec.managers import setting_aside
 from etcdpilot.model.spec.plan_phrases import FOR_HOSTS
 from etcdpilot.model.state.observation import HostObservation
 from etcdpilot.model.state.recorded_state import RecordedState
-from etcdpilot.platforms.interface import Platform
+from etcdpilot.platforms.platform_interface import Platform
 from etcdpilot.rendering.certificate_files import files_owner, snapshot_pair
 from etcdpilot.rendering.guard import guard_path, guard_text
 from etcdpilot.rendering.marker import generation_path

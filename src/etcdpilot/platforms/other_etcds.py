@@ -10,7 +10,7 @@ from etcdpilot.model.advice import Act, Advice, Command, Remedy
 from etcdpilot.model.knowledge import Known
 from etcdpilot.model.plans.plans import PlanningInput, Refusal
 from etcdpilot.model.sentences import listed
-from etcdpilot.model.spec.cluster import ClusterSpec, MemberSpec
+from etcdpilot.model.spec.cluster_spec import ClusterSpec, MemberSpec
 from etcdpilot.model.spec.managers import setting_aside
 from etcdpilot.model.state.observation import HostObservation, InstalledEtcd
 from etcdpilot.model.state.recorded_state import RecordedState

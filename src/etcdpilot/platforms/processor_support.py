@@ -3,7 +3,7 @@
 from etcdpilot.model.etcd.supported_processors import CONSENT, needs_consent
 from etcdpilot.model.etcd.versions import Version
 from etcdpilot.model.plans.plans import Refusal
-from etcdpilot.model.spec.cluster import MemberSpec
+from etcdpilot.model.spec.cluster_spec import MemberSpec
 from etcdpilot.model.state.observation import HostObservation
 
 

@@ -18,7 +18,7 @@ from etcdpilot.files.permissions import is_trusted, make_private_directory, requ
 from etcdpilot.files.user_files import digest_of
 from etcdpilot.model.errors import SpecError
 from etcdpilot.model.etcd.versions import Version
-from etcdpilot.model.spec.cluster import Archive
+from etcdpilot.model.spec.cluster_spec import Archive
 from etcdpilot.releases.binary_cache import WHAT, cached_or_new, cached_programs
 from etcdpilot.releases.downloads import (
     PIECE,

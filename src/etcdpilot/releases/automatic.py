@@ -24,7 +24,7 @@ from etcdpilot.model.errors import EtcdpilotError, SpecError, install_command
 from etcdpilot.model.etcd.releases import NEWEST, OLDEST_LINE, choices, is_suitable
 from etcdpilot.model.etcd.supported_processors import FIRST_ARCHIVES
 from etcdpilot.model.etcd.versions import Version
-from etcdpilot.model.spec.cluster import Archive
+from etcdpilot.model.spec.cluster_spec import Archive
 from etcdpilot.releases import archives, packages
 from etcdpilot.releases.binary_cache import cached_or_new
 from etcdpilot.releases.downloads import MissingArchive, local_path, without_query

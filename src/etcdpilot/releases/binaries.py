@@ -10,7 +10,7 @@ from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.edits import BinaryEdit
 from etcdpilot.model.errors import SpecError
 from etcdpilot.model.etcd.versions import PATTERN, Version
-from etcdpilot.model.spec.cluster import Archive, Automatic, Directory, Package, Source, Wheel
+from etcdpilot.model.spec.cluster_spec import Archive, Automatic, Directory, Package, Source, Wheel
 from etcdpilot.releases.glibc import Glibc, require_glibc
 from etcdpilot.releases.local_binaries import (
     ARCHITECTURES,

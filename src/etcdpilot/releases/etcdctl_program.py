@@ -14,7 +14,7 @@ from etcdpilot.files.permissions import is_trusted
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import Refused, SpecError, install_command
 from etcdpilot.model.etcd.v2_api import V2Store
-from etcdpilot.model.spec.cluster import ClusterSpec, Directory
+from etcdpilot.model.spec.cluster_spec import ClusterSpec, Directory
 from etcdpilot.releases.local_binaries import (
     HAS_PYTHON,
     WHEEL_PACKAGE,

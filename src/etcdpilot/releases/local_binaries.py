@@ -21,7 +21,7 @@ from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import SpecError
 from etcdpilot.model.etcd.supported_processors import CONSENT, consent_for
 from etcdpilot.model.etcd.versions import Version
-from etcdpilot.model.spec.cluster import ClusterSpec, Directory
+from etcdpilot.model.spec.cluster_spec import ClusterSpec, Directory
 
 SMALLEST_ETCD = 2**20  # bytes
 ANSWER_SECONDS = 10.0

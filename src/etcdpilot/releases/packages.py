@@ -17,7 +17,7 @@ from msgspec import Struct
 
 from etcdpilot.model.errors import SpecError
 from etcdpilot.model.etcd.versions import Version
-from etcdpilot.model.spec.cluster import Package
+from etcdpilot.model.spec.cluster_spec import Package
 from etcdpilot.releases.binary_cache import (
     cached_or_new,
     cached_programs,

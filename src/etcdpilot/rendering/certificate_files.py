@@ -16,8 +16,8 @@ from etcdpilot.model.spec.certificates import (
     Purpose,
     split_hosts,
 )
-from etcdpilot.model.spec.cluster import ClusterSpec, MemberSpec, Profile, TlsMode
-from etcdpilot.model.spec.files import (
+from etcdpilot.model.spec.cluster_spec import ClusterSpec, MemberSpec, Profile, TlsMode
+from etcdpilot.model.spec.host_files import (
     AuthorityBundle,
     Files,
     FileSpec,

@@ -8,7 +8,7 @@ from contextlib import suppress
 from copy import replace
 
 from etcdpilot.model.spec.certificates import SERVER_AUTH, CertificateSpec, KeyKind
-from etcdpilot.model.spec.cluster import ClusterSpec
+from etcdpilot.model.spec.cluster_spec import ClusterSpec
 from etcdpilot.model.spec.consumers import (
     CA,
     CERTIFICATE,
@@ -19,7 +19,7 @@ from etcdpilot.model.spec.consumers import (
     ConsumerSpec,
     Program,
 )
-from etcdpilot.model.spec.files import (
+from etcdpilot.model.spec.host_files import (
     AuthorityBundle,
     FileObservation,
     FileSpec,

@@ -17,7 +17,7 @@ from etcdpilot.model.spec.consumers import (
     ConsumerSpec,
     Program,
 )
-from etcdpilot.model.spec.files import FileObservation
+from etcdpilot.model.spec.host_files import FileObservation
 from etcdpilot.rendering.consumer_settings import APISIX_KEYS, document_of, text_at
 
 SYSTEM = "system"  # in the settings of APISIX: the bundle of the operating system

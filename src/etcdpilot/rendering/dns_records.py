@@ -3,7 +3,7 @@
 from msgspec import Struct
 
 from etcdpilot.model.addresses import MemberUrl, is_address
-from etcdpilot.model.spec.cluster import ClusterSpec, MemberSpec
+from etcdpilot.model.spec.cluster_spec import ClusterSpec, MemberSpec
 
 TTL = 300
 

@@ -6,7 +6,7 @@ Its clusters keep these things, so that an upgrade of etcdpilot restarts no memb
 from collections.abc import Collection
 from copy import replace
 
-from etcdpilot.model.spec.cluster import ClusterSpec, MemberSpec
+from etcdpilot.model.spec.cluster_spec import ClusterSpec, MemberSpec
 
 TIMERS = {"heartbeat-interval": "20", "election-timeout": "200"}  # of `timers: loopback`
 

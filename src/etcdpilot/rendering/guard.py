@@ -8,7 +8,7 @@ Hosts only need sh, coreutils and the etcdctl beside etcd.
 
 import shlex
 
-from etcdpilot.model.spec.cluster import ClusterSpec, MemberSpec
+from etcdpilot.model.spec.cluster_spec import ClusterSpec, MemberSpec
 
 HEADER = "#!/bin/sh\n# Written by etcdpilot. Runs before every start of this member"
 ETCDCTL = " # etcdctl and its options"

@@ -3,7 +3,7 @@
 import posixpath
 import shlex
 
-from etcdpilot.model.spec.cluster import MemberSpec
+from etcdpilot.model.spec.cluster_spec import MemberSpec
 from etcdpilot.rendering.guard import guard_words
 from etcdpilot.rendering.options import Options, flag
 

@@ -21,7 +21,7 @@ from typing import Any
 from etcdpilot.libs.varint import varint
 from etcdpilot.model.json_values import from_json, to_json
 from etcdpilot.model.member_refs import plain_name, read_member
-from etcdpilot.model.spec.cluster import PLAIN_NAME, ClusterSpec, MemberSpec
+from etcdpilot.model.spec.cluster_spec import PLAIN_NAME, ClusterSpec, MemberSpec
 from etcdpilot.model.state.observation import Marker
 from etcdpilot.model.state.recorded_state import LastRun
 

@@ -8,7 +8,7 @@ from typing import Literal
 
 from msgspec import Struct
 
-from etcdpilot.model.spec.cluster import (
+from etcdpilot.model.spec.cluster_spec import (
     ClusterSpec,
     Discovery,
     Dns,

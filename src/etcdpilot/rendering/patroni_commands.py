@@ -12,7 +12,7 @@ from msgspec import Struct
 from etcdpilot.model.json_values import from_json, to_json
 from etcdpilot.model.knowledge import Known, Unknown
 from etcdpilot.model.spec.consumers import ConsumerObservation, ConsumerSpec
-from etcdpilot.model.spec.files import FileToWrite
+from etcdpilot.model.spec.host_files import FileToWrite
 from etcdpilot.rendering.consumer_settings import at, document_or_empty, text_at
 
 LOST_SECONDS = 90  # without an answer of etcd. By default, Patroni asks every 10 s

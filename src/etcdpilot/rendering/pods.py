@@ -11,8 +11,8 @@ from typing import Any
 from etcdpilot.model.etcd.supported_processors import CONSENT, needs_consent
 from etcdpilot.model.etcd.versions import Version
 from etcdpilot.model.member_refs import plain_name
-from etcdpilot.model.spec.cluster import ClusterSpec, MemberSpec
-from etcdpilot.model.spec.pods import (
+from etcdpilot.model.spec.cluster_spec import ClusterSpec, MemberSpec
+from etcdpilot.model.spec.pod_spec import (
     ALONE_LABEL,
     BINARIES,
     CLIENT_PORT,

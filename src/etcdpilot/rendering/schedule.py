@@ -9,9 +9,9 @@ from copy import replace
 from dataclasses import dataclass, field
 from datetime import timedelta
 
-from etcdpilot.model.spec.backups import OnMembers, interval_of
-from etcdpilot.model.spec.cluster import ClusterSpec, MemberSpec
-from etcdpilot.model.spec.files import Files, FileSpec, Text
+from etcdpilot.model.spec.backup_settings import OnMembers, interval_of
+from etcdpilot.model.spec.cluster_spec import ClusterSpec, MemberSpec
+from etcdpilot.model.spec.host_files import Files, FileSpec, Text
 from etcdpilot.model.state.recorded_state import RecordedState
 from etcdpilot.rendering.certificate_files import client_pair, snapshot_pair
 from etcdpilot.rendering.snapshot_script import SCRIPT

@@ -1,6 +1,6 @@
 """etcd's options for certificates."""
 
-from etcdpilot.model.spec.cluster import ClusterSpec, MemberSpec, Profile
+from etcdpilot.model.spec.cluster_spec import ClusterSpec, MemberSpec, Profile
 
 
 def tls_options(spec: ClusterSpec, member: MemberSpec) -> dict[str, str]:

@@ -9,7 +9,7 @@ import re
 from collections.abc import Iterable, Sequence
 
 from etcdpilot.model.addresses import PROXIES
-from etcdpilot.model.spec.cluster import ClusterSpec, MemberSpec
+from etcdpilot.model.spec.cluster_spec import ClusterSpec, MemberSpec
 from etcdpilot.rendering.guard import guard_words
 from etcdpilot.rendering.options import Options, flag, variable
 from etcdpilot.rendering.unit_quoting import bare_path, command_word, glob_path, optional_path, text

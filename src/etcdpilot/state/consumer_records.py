@@ -4,8 +4,8 @@ paused. Each record precedes its deed."""
 from collections.abc import Iterable
 from copy import replace
 
-from etcdpilot.model.state.operations import OpenOperation, OperationKind
 from etcdpilot.model.state.owed_restarts import HeldPatroni, LeftConsumer, PatroniCluster
+from etcdpilot.model.state.unfinished_operations import OpenOperation, OperationKind
 from etcdpilot.state.directory import LockedState, StateFolder
 from etcdpilot.state.records import CONSUMER_RESTARTS
 

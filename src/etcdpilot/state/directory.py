@@ -12,13 +12,13 @@ from typing import Any
 from msgspec import Struct
 
 from etcdpilot.model.errors import SpecError
-from etcdpilot.model.state.operations import (
+from etcdpilot.model.state.restore_record import Former
+from etcdpilot.model.state.rotation import Rotation, RotationPhase
+from etcdpilot.model.state.unfinished_operations import (
     OpenOperation,
     OperationKind,
     operation_about,
 )
-from etcdpilot.model.state.restore_record import Former
-from etcdpilot.model.state.rotation import Rotation, RotationPhase
 from etcdpilot.state.format_versions import (
     known_format,
     pending_writes,

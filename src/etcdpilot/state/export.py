@@ -17,8 +17,8 @@ from etcdpilot.files.permissions import make_directory
 from etcdpilot.libs.archives.formats import is_age
 from etcdpilot.model.advice import mention
 from etcdpilot.model.errors import Refused, SpecError
-from etcdpilot.model.state.operations import OpenOperation, OperationKind
 from etcdpilot.model.state.restore_record import token_hash
+from etcdpilot.model.state.unfinished_operations import OpenOperation, OperationKind
 from etcdpilot.state.consumer_records import note_paused, paused_programs
 from etcdpilot.state.directory import LockedState, StateFolder
 from etcdpilot.state.format_versions import OLD_RECORDS, decrypt_old_export, is_old_export, migrate

@@ -24,13 +24,13 @@ from typing import Any
 
 from etcdpilot.model.errors import Refused, SpecError
 from etcdpilot.model.etcd.revisions import UNSEEN_BUMP
-from etcdpilot.model.state.operations import (
+from etcdpilot.model.state.rotation import RotationPhase
+from etcdpilot.model.state.unfinished_operations import (
     OpenOperation,
     OperationKind,
     ReplacedMember,
     operation_about,
 )
-from etcdpilot.model.state.rotation import RotationPhase
 from etcdpilot.state.record_types import Note, Record, Stored, file_record
 from etcdpilot.state.records import (
     CLIENTS,
@@ -218,7 +218,10 @@ CONVERSIONS: dict[str, Callable[[Read, RecordPlaces], Contents]] = {
 
 def with_open_problems(content: bytes, places: RecordPlaces) -> bytes | None:
     """Derive the list of open problems from the last results of the tasks, if it is missing."""
-    from etcdpilot.model.reports.maintenance import UpkeepRecord, problems_after  # not for `status`
+    from etcdpilot.model.reports.upkeep_tasks import (  # not for `status`
+        UpkeepRecord,
+        problems_after,
+    )
 
     try:
         document = json.loads(content)

@@ -4,8 +4,8 @@ from collections.abc import Collection, Iterable
 from copy import replace
 from datetime import datetime
 
-from etcdpilot.model.reports.kept_copies import is_kept_name, kept_name
 from etcdpilot.model.reports.undo_events import UNDO
+from etcdpilot.model.reports.unused_data import is_kept_name, kept_name
 from etcdpilot.model.reports.way_back import as_events
 from etcdpilot.model.state.restore_record import GivenUpCopy
 from etcdpilot.state.directory import LockedState, StateFolder

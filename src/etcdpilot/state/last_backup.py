@@ -5,7 +5,7 @@ from contextlib import suppress
 from copy import replace
 
 from etcdpilot.model.errors import EtcdpilotError
-from etcdpilot.model.spec.backups import BackupMark, LastBackup
+from etcdpilot.model.spec.backup_settings import BackupMark, LastBackup
 from etcdpilot.state.directory import StateFolder
 from etcdpilot.state.records import BACKUP_MARKS, DAMAGED_COPIES, FORMER, LAST_BACKUP
 

@@ -25,9 +25,9 @@ from pathlib import Path
 from typing import Any, Protocol
 
 from etcdpilot.files.atomic_writes import write_private
-from etcdpilot.kube.interface import KubeNotFound
+from etcdpilot.kube.api_types import KubeNotFound
 from etcdpilot.model.errors import Busy, HostFailed, LockLost
-from etcdpilot.model.spec.pods import GROUP
+from etcdpilot.model.spec.pod_spec import GROUP
 from etcdpilot.model.state.locks import CONTINUE, STOPPED, UNCONFIRMED, Holder, Progress, printable
 from etcdpilot.model.store_errors import StoreSilent, WriteConflict
 from etcdpilot.state.store import busy

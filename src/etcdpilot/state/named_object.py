@@ -6,10 +6,10 @@ from collections.abc import Awaitable, Callable, Mapping
 
 from msgspec import Struct, field
 
-from etcdpilot.kube.client import KubeApi
-from etcdpilot.kube.interface import KubeKind, KubeNotFound, KubeObject, KubeUnreachable
+from etcdpilot.kube.api_client import KubeApi
+from etcdpilot.kube.api_types import KubeKind, KubeNotFound, KubeObject, KubeUnreachable
 from etcdpilot.model.advice import Command, Remedy
-from etcdpilot.model.spec.pods import GROUP
+from etcdpilot.model.spec.pod_spec import GROUP
 
 ANSWER_SECONDS = 15.0
 

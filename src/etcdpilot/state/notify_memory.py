@@ -11,7 +11,7 @@ from pathlib import Path
 from msgspec import Struct
 
 from etcdpilot.model.json_values import AwareTime
-from etcdpilot.model.spec.cluster import ClusterSpec
+from etcdpilot.model.spec.cluster_spec import ClusterSpec
 from etcdpilot.model.spec.upkeep_policy import NotifySpec
 from etcdpilot.state.record_types import Note
 from etcdpilot.state.store import RecordDirectory

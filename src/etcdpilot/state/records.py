@@ -19,18 +19,18 @@ from etcdpilot.model.errors import SpecError
 from etcdpilot.model.json_values import AwareTime
 from etcdpilot.model.member_refs import MemberName
 from etcdpilot.model.reports.recording_notes import Recording
-from etcdpilot.model.spec.backups import BackupMark, FullerBackup, LastBackup, LastCopy
+from etcdpilot.model.spec.backup_settings import BackupMark, FullerBackup, LastBackup, LastCopy
 from etcdpilot.model.spec.discovered_members import ResolvedBootstrap
 from etcdpilot.model.spec.revocations import RevocationList
 from etcdpilot.model.state.generations import Generation
 from etcdpilot.model.state.locks import Controller
-from etcdpilot.model.state.operations import OpenOperation
 from etcdpilot.model.state.owed_restarts import ConsumerRestarts
 from etcdpilot.model.state.recorded_state import IssuedClient, LastRun, LostHost, OpenWatches
 from etcdpilot.model.state.restore_record import Former, GivenUpCopy, Restore, Unpacked
 from etcdpilot.model.state.rollout import Rollout
 from etcdpilot.model.state.rotation import Rotation
 from etcdpilot.model.state.serials import Serials
+from etcdpilot.model.state.unfinished_operations import OpenOperation
 from etcdpilot.state.record_types import Family, Note, PairRecords, Record, file_record
 from etcdpilot.state.store import RecordPlaces
 

@@ -13,7 +13,6 @@ from pathlib import Path
 from etcdpilot.files.atomic_writes import writing
 from etcdpilot.files.permissions import make_directory
 from etcdpilot.libs.durable_files import rename_durably
-from etcdpilot.model.state.operations import OpenOperation, OperationKind
 from etcdpilot.model.state.restore_record import (
     Former,
     ReplacedCluster,
@@ -21,6 +20,7 @@ from etcdpilot.model.state.restore_record import (
     Unpacked,
     token_hash,
 )
+from etcdpilot.model.state.unfinished_operations import OpenOperation, OperationKind
 from etcdpilot.state.directory import LockedState, StateFolder
 from etcdpilot.state.records import (
     FORMER,

@@ -3,8 +3,8 @@
 from copy import replace
 from datetime import datetime
 
-from etcdpilot.model.state.operations import OpenOperation, OperationKind
 from etcdpilot.model.state.rotation import Rotation, RotationPhase
+from etcdpilot.model.state.unfinished_operations import OpenOperation, OperationKind
 from etcdpilot.state.directory import LockedState, StateFolder
 from etcdpilot.state.record_types import PairRecords
 from etcdpilot.state.records import AUTHORITIES, NEXT_AUTHORITIES, RETIRED_AUTHORITIES, ROTATION

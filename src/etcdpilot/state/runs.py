@@ -23,7 +23,7 @@ from etcdpilot.model.advice import Advice
 from etcdpilot.model.errors import EtcdpilotError, Refused
 from etcdpilot.model.json_values import from_json, to_json
 from etcdpilot.model.plans.plans import Plan
-from etcdpilot.model.plans.runs import (
+from etcdpilot.model.plans.run_records import (
     PlanOutline,
     RecordedPlan,
     RecordedRun,

@@ -19,8 +19,8 @@ from msgspec import Struct
 
 from etcdpilot import __version__
 from etcdpilot.model.advice import Command
-from etcdpilot.model.reports.backups import MissingSchedule
-from etcdpilot.model.spec.cluster import ClusterSpec
+from etcdpilot.model.reports.known_backups import MissingSchedule
+from etcdpilot.model.spec.cluster_spec import ClusterSpec
 from etcdpilot.state.directory import StateFolder
 from etcdpilot.state.records import SCHEDULES, TIMER_RUNS, NotedSchedules, TimerRuns
 

@@ -18,7 +18,7 @@ from copy import replace
 from datetime import datetime
 from pathlib import Path
 
-from etcdpilot.kube.interface import KubeConflict, KubeNotFound, KubeObject, KubeUnreachable
+from etcdpilot.kube.api_types import KubeConflict, KubeNotFound, KubeObject, KubeUnreachable
 from etcdpilot.kube.objects import annotations_of
 from etcdpilot.model.advice import Command
 from etcdpilot.model.errors import HostFailed, LockLost

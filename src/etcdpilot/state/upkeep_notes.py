@@ -11,7 +11,7 @@ from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import SpecError
 from etcdpilot.model.plans.plans import Plan
 from etcdpilot.model.plans.saved_plans import change_in, plan_from_document, plan_to_document
-from etcdpilot.model.reports.maintenance import AcceptedWarning, ProblemList, UpkeepRecord
+from etcdpilot.model.reports.upkeep_tasks import AcceptedWarning, ProblemList, UpkeepRecord
 from etcdpilot.model.spec.upkeep_policy import AutomaticChange, ChangeHistory, Proposal, SentNotices
 from etcdpilot.state.directory import StateFolder
 from etcdpilot.state.record_types import Note

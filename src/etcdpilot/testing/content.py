@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING
 
 from msgspec import Struct, field
 
-from etcdpilot.etcd.errors import NotFound
+from etcdpilot.etcd.call_errors import NotFound
 
 if TYPE_CHECKING:
     from etcdpilot.etcd.asyncio_client import Client

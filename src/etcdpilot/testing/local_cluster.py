@@ -17,14 +17,14 @@ from typing import TYPE_CHECKING, Any
 from msgspec import Struct
 
 from etcdpilot.clusterfile.local_cluster_file import LocalClusterOptions
-from etcdpilot.etcd.client import TIMEOUT_SECONDS
+from etcdpilot.etcd.core_client import TIMEOUT_SECONDS
 from etcdpilot.etcd.transport.channels import Tls
-from etcdpilot.hosts.local import LocalHost
+from etcdpilot.hosts.local_host import LocalHost
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import ClusterFailed
 from etcdpilot.model.etcd.versions import Version
 from etcdpilot.model.knowledge import Known
-from etcdpilot.model.spec.cluster import ClusterSpec
+from etcdpilot.model.spec.cluster_spec import ClusterSpec
 from etcdpilot.releases.etcdctl_program import EtcdctlConnection, environment_for, find_etcdctl
 from etcdpilot.state.directory import StateFolder
 from etcdpilot.testing.content import Content, read_content, remove_the_rest, restore_keys
@@ -191,7 +191,7 @@ class LocalCluster:
         self._reset_to(Content())
 
     def status(self) -> Status:
-        from etcdpilot.workflows.change.answers import status_of_cluster
+        from etcdpilot.workflows.change.first_answers import status_of_cluster
         from etcdpilot.workflows.context import cluster_context
 
         async def ask() -> Status:
@@ -290,7 +290,7 @@ class LocalCluster:
 
     async def _restart(self, names: list[str]) -> None:
         from etcdpilot.observing.members.member_status import ask
-        from etcdpilot.observing.recorded_state import open_connection
+        from etcdpilot.observing.state_reading import open_connection
 
         await asyncio.gather(*(self._host(name).restart("") for name in names))
         connection = open_connection(self.wanted, StateFolder(self.directory))

@@ -86,7 +86,7 @@ class SharedCluster:
     def _content(self) -> Content | None:
         if self.cluster is None:
             return None
-        from etcdpilot.etcd.errors import EtcdError
+        from etcdpilot.etcd.call_errors import EtcdError
 
         try:
             return self.cluster._content()

@@ -25,13 +25,13 @@ from etcdpilot.model.plans.saved_plans import (
     plan_from_document,
     plan_to_document,
 )
-from etcdpilot.model.spec.cluster import Archive, ClusterSpec, Directory
+from etcdpilot.model.spec.cluster_spec import Archive, ClusterSpec, Directory
 from etcdpilot.model.spec.upkeep_policy import AutomaticChange
 from etcdpilot.releases.downloads import local_path
 from etcdpilot.releases.local_binaries import PROGRAMS
 from etcdpilot.state.directory import StateFolder
 from etcdpilot.state.upkeep_notes import drop_proposal
-from etcdpilot.workflows.change.interface import Change
+from etcdpilot.workflows.change.change_interface import Change
 from etcdpilot.workflows.change.other_identity import require_known_identity
 from etcdpilot.workflows.change.outdated_copies import if_current
 from etcdpilot.workflows.change.plan_loop import outdated_plan, plan_if_allowed

@@ -37,7 +37,7 @@ run()
 """
 WITH_EMPTY_LOGS = """
 from etcdpilot.__main__ import run
-from etcdpilot.kube.client import KubeApi
+from etcdpilot.kube.api_client import KubeApi
 async def logs(*arguments, **options):
     return ""
 KubeApi.logs = logs

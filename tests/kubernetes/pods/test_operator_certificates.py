@@ -6,7 +6,7 @@ import base64
 
 import pytest
 
-from etcdpilot.model.spec.pods import PodsSpec
+from etcdpilot.model.spec.pod_spec import PodsSpec
 from lab.hosts.installations.operated import Operated
 from lab.support.extent import only_long
 from tests.support import cert_manager

@@ -7,7 +7,7 @@ from contextlib import contextmanager
 
 import pytest
 
-from etcdpilot.model.spec.pods import CLUSTER_LABEL
+from etcdpilot.model.spec.pod_spec import CLUSTER_LABEL
 from lab.hosts.installations.operated import OPERATOR, Operated, backup_section
 from lab.support.extent import only_long
 

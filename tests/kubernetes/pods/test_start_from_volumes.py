@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from etcdpilot.model.spec.pods import CLUSTER_LABEL
+from etcdpilot.model.spec.pod_spec import CLUSTER_LABEL
 from lab.hosts.installations.operated import Operated
 from lab.support.extent import only_long
 

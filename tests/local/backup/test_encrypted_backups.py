@@ -23,7 +23,7 @@ from etcdpilot.backups.keyring import Sealing, signed
 from etcdpilot.libs.envelope.age_keys import new_identity, public_key_of
 from etcdpilot.libs.envelope.sealed_streams import sealed
 from etcdpilot.libs.envelope.signatures import new_signing_key
-from etcdpilot.libs.snapshot.values import Manifest
+from etcdpilot.libs.snapshot.snapshot_values import Manifest
 from etcdpilot.state.records import SigningKey
 from lab.support.etcd_versions import every_line
 from lab.support.extent import LONG, only_long

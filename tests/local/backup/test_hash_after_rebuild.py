@@ -9,7 +9,7 @@ from etcdpilot.model.reports.disk_room import PRUNE
 from etcdpilot.model.reports.starts import MemberLocation
 from etcdpilot.model.staged_data import DataOrigin
 from etcdpilot.model.state.installed import LogSource
-from etcdpilot.workflows.repair.rebuild import files
+from etcdpilot.workflows.repair.rebuild import rebuild_files
 from lab.support.local.raw_etcd import found_binaries
 from lab.support.local.snapshot_lab import fill_with_everything, one_member
 
@@ -21,12 +21,12 @@ async def rebuild(filled, snapshot, revision):
     (member,) = filled.cluster.members.values()
     place = MemberLocation(member.name, {}, str(member.folder / f"{member.name}.etcd"), LogSource())
     data = MemberData(LocalMachine().run, place)
-    new = files.NewCluster(
+    new = rebuild_files.NewCluster(
         snapshot, filled.folder / "db", revision, {member.name: (member.peer_url,)}
     )
     member.kill()
-    disks = files.Disks({member.name: data}, "", PRUNE)
-    await files.stage(new, str(revision), DataOrigin(snapshot.name), disks, {})
+    disks = rebuild_files.Disks({member.name: data}, "", PRUNE)
+    await rebuild_files.stage(new, str(revision), DataOrigin(snapshot.name), disks, {})
     await data.block()
     await data.swap((await data.look()).mark)
     await data.clear()

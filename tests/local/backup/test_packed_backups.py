@@ -23,7 +23,7 @@ from etcdpilot.backups.staged_backup import draft_in
 from etcdpilot.backups.verification import snapshot_at
 from etcdpilot.files.scratch import IN_USE, PREFIX, scratch_folder
 from etcdpilot.libs.archives.extractor import zstd
-from etcdpilot.libs.snapshot.values import FaultKind
+from etcdpilot.libs.snapshot.snapshot_values import FaultKind
 from etcdpilot.model.errors import HostFailed
 from lab.support.local.changing import KILLED
 from lab.support.local.raw_etcd import found_binaries

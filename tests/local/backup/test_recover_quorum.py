@@ -11,7 +11,7 @@ from pathlib import Path
 
 import pytest
 
-from etcdpilot.etcd.client import CoreClient
+from etcdpilot.etcd.core_client import CoreClient
 from etcdpilot.model.errors import ClusterFailed
 from lab.support.etcd_versions import Etcd, every_line
 from lab.support.extent import LONG

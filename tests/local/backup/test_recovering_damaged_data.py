@@ -13,7 +13,7 @@ from pathlib import Path
 
 import pytest
 
-from etcdpilot.etcd.client import CoreClient
+from etcdpilot.etcd.core_client import CoreClient
 from etcdpilot.libs.envelope.age_keys import new_identity, public_key_of
 from etcdpilot.libs.wal.frames import records
 from lab.support.etcd_versions import Etcd, every_line

@@ -13,7 +13,7 @@ from pathlib import Path
 
 import pytest
 
-from etcdpilot.etcd.errors import Compacted, OutOfSpace
+from etcdpilot.etcd.call_errors import Compacted, OutOfSpace
 from lab.support.etcd_versions import Etcd
 from lab.support.extent import LONG, in_turn, only_long
 from lab.support.local.changing import EVERY_MOMENT, KILLED

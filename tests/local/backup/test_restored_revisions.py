@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from etcdpilot.etcd.errors import Compacted
+from etcdpilot.etcd.call_errors import Compacted
 from etcdpilot.model.etcd.versions import Version
 from etcdpilot.model.state.restore_record import can_bump
 from etcdpilot.state.directory import StateFolder

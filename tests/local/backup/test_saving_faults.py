@@ -25,7 +25,7 @@ from etcdpilot.backups.plain_snapshot import BackupInput
 from etcdpilot.backups.saving import save_to_file, save_to_store
 from etcdpilot.backups.verification import backups, judge
 from etcdpilot.etcd.cluster_connection import ClusterConnection
-from etcdpilot.libs.snapshot.values import Expected
+from etcdpilot.libs.snapshot.snapshot_values import Expected
 from etcdpilot.model.errors import ClusterFailed, HostFailed
 from etcdpilot.model.reports.progress import DownloadProgress, Listener, listener
 from etcdpilot.observing.clock import SystemClock

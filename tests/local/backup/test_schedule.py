@@ -18,7 +18,7 @@ from etcdpilot.clusterfile.load import load
 from etcdpilot.libs.snapshot.verify import verify
 from etcdpilot.model.errors import HostFailed, SpecError
 from etcdpilot.model.reports.disk_room import MARGIN, NEW_WAL
-from etcdpilot.model.spec.backups import INITIAL_KEEP, BackupSpec, OnMembers
+from etcdpilot.model.spec.backup_settings import INITIAL_KEEP, BackupSpec, OnMembers
 from etcdpilot.rendering.schedule import (
     SCRIPT,
     Job,

@@ -15,9 +15,9 @@ from urllib.parse import parse_qs, urlsplit
 import pytest
 
 from etcdpilot.backups import object_store
-from etcdpilot.backups.interface import StoreFailed
 from etcdpilot.backups.object_store import ObjectStore
 from etcdpilot.backups.providers import ObjectStoreOptions
+from etcdpilot.backups.store_interface import StoreFailed
 from etcdpilot.model.errors import SpecError
 from etcdpilot.releases import downloads
 from etcdpilot.releases.timeouts import Patience, patient, run_program, size_of

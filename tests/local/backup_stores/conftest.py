@@ -10,7 +10,7 @@ from pathlib import Path
 import pytest
 
 from etcdpilot.backups.directory_store import DirectoryStore
-from etcdpilot.backups.interface import SnapshotStore
+from etcdpilot.backups.store_interface import SnapshotStore
 from lab.support.local.real_stores import Azurite, azurite, minio
 from lab.support.local.s3_server import S3Server, s3_server
 from tests.local.backup_stores.saving import BIG, needs_azurite, needs_minio, needs_s3, store_on

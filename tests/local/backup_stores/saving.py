@@ -10,9 +10,9 @@ from pathlib import Path
 import pytest
 
 from etcdpilot.backups.catalogue import keep_backup
-from etcdpilot.backups.interface import SnapshotStore
+from etcdpilot.backups.store_interface import SnapshotStore
 from etcdpilot.backups.store_urls import open_store
-from etcdpilot.libs.snapshot.values import Manifest
+from etcdpilot.libs.snapshot.snapshot_values import Manifest
 from lab.support.extent import only_long
 from lab.support.local.real_stores import AZURITE, MINIO
 from lab.support.local.s3_server import weed

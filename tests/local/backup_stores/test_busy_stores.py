@@ -7,8 +7,8 @@ from datetime import timedelta
 import pytest
 
 from etcdpilot.backups import object_store
-from etcdpilot.backups.interface import StoreFailed, read_all
 from etcdpilot.backups.providers import AMAZON, ObjectStoreOptions, checked_access
+from etcdpilot.backups.store_interface import StoreFailed, read_all
 from etcdpilot.backups.store_urls import open_store
 from etcdpilot.model.errors import SpecError
 from etcdpilot.state import store_patience

@@ -16,9 +16,9 @@ import pytest
 from etcdpilot.backups import directory_store
 from etcdpilot.backups.catalogue import fetched, list_backups, manifest_bytes
 from etcdpilot.backups.directory_store import DirectoryStore
-from etcdpilot.backups.interface import AlreadyThere, StoreFailed, read_all
 from etcdpilot.backups.keyring import Sealing
 from etcdpilot.backups.staged_backup import drafts_in
+from etcdpilot.backups.store_interface import AlreadyThere, StoreFailed, read_all
 from etcdpilot.backups.verification import snapshot_named
 from etcdpilot.files.write_behind import WriteBehind
 from etcdpilot.hosts.scripts.timer_snapshots import Receiver

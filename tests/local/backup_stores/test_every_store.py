@@ -16,8 +16,8 @@ from etcdpilot.backups.catalogue import (
     manifest_bytes,
     mark_proved,
 )
-from etcdpilot.backups.interface import AlreadyThere, NotThere, SnapshotStore, read_all
-from etcdpilot.libs.snapshot.values import Manifest, RetentionPolicy
+from etcdpilot.backups.store_interface import AlreadyThere, NotThere, SnapshotStore, read_all
+from etcdpilot.libs.snapshot.snapshot_values import Manifest, RetentionPolicy
 from etcdpilot.model.errors import SpecError
 from etcdpilot.workflows.backup.prune import prune
 from tests.local.backup_stores.saving import BIG, manifest_of, save

@@ -13,9 +13,9 @@ from urllib.request import Request, urlopen
 import pytest
 
 from etcdpilot.backups.catalogue import fetched, keep_backup
-from etcdpilot.backups.interface import NotThere, StoreFailed, read_all
 from etcdpilot.backups.stale_uploads import stale_uploads
-from etcdpilot.libs.snapshot.values import RetentionPolicy
+from etcdpilot.backups.store_interface import NotThere, StoreFailed, read_all
+from etcdpilot.libs.snapshot.snapshot_values import RetentionPolicy
 from etcdpilot.workflows.backup import prune
 from lab.support.local.raw_etcd import free_ports
 from lab.support.local.s3_server import S3Server

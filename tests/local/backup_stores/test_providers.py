@@ -15,11 +15,11 @@ from cryptography.hazmat.primitives.asymmetric import rsa
 
 from etcdpilot.backups import bucket_shelf, object_store
 from etcdpilot.backups.catalogue import list_backups
-from etcdpilot.backups.interface import AlreadyThere, NoBucket, StoreFailed, read_all
+from etcdpilot.backups.store_interface import AlreadyThere, NoBucket, StoreFailed, read_all
 from etcdpilot.backups.store_urls import open_store
 from etcdpilot.cli.main import main
 from etcdpilot.console.results.backup_output import pruned_text
-from etcdpilot.libs.snapshot.values import RetentionPolicy
+from etcdpilot.libs.snapshot.snapshot_values import RetentionPolicy
 from etcdpilot.model.errors import SpecError
 from etcdpilot.model.store_errors import StoreSilent
 from etcdpilot.rendering.schedule import Job

@@ -7,11 +7,11 @@ import json
 import pytest
 
 from etcdpilot.backups.catalogue import backups
-from etcdpilot.backups.interface import StoreFailed
 from etcdpilot.backups.plain_snapshot import NoSnapshot
+from etcdpilot.backups.store_interface import StoreFailed
 from etcdpilot.backups.verification import snapshot_named
 from etcdpilot.console.results.backup_output import backups_document, backups_text
-from etcdpilot.libs.snapshot.values import RetentionPolicy
+from etcdpilot.libs.snapshot.snapshot_values import RetentionPolicy
 from etcdpilot.workflows.backup.prune import prune
 from tests.local.backup_stores.saving import manifest_of, needs_azurite, save, store_on
 from tests.local.cloud_mocks import BUCKET, cloud_mock, error

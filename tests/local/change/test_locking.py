@@ -13,7 +13,7 @@ from pathlib import Path
 
 import pytest
 
-from etcdpilot.etcd.client import CoreClient
+from etcdpilot.etcd.core_client import CoreClient
 from etcdpilot.model.errors import LockLost
 from etcdpilot.testing.local_cluster import LocalCluster
 from lab.support.crash_injection import WITH_CRASH

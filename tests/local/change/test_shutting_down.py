@@ -11,7 +11,7 @@ from http.client import HTTPConnection
 
 import pytest
 
-from etcdpilot.hosts.local import is_taken
+from etcdpilot.hosts.local_host import is_taken
 from lab.support.etcd_versions import usual_line
 from lab.support.extent import long_case, only_long
 from lab.support.local.changing import Cluster

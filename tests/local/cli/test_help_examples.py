@@ -13,7 +13,7 @@ import yaml
 from etcdpilot.libs.envelope.age_keys import public_key_of
 from etcdpilot.libs.envelope.signatures import new_signing_key
 from etcdpilot.model.findings import Finding
-from etcdpilot.model.reports.maintenance import OpenProblem, Task, Trouble
+from etcdpilot.model.reports.upkeep_tasks import OpenProblem, Task, Trouble
 from etcdpilot.state.directory import StateFolder
 from etcdpilot.state.upkeep_notes import TASKS
 from lab.support.extent import only_long

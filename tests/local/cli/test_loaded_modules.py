@@ -49,7 +49,7 @@ def test_a_repair_that_starts_members_loads_no_other_platform_and_no_restore(fol
     folder.run("kv", "put", "key", "value")
     unused = {
         "etcdpilot.workflows.repair.foreign.foreign_members",
-        "etcdpilot.workflows.backup.restore",
+        "etcdpilot.workflows.backup.snapshot_restore",
         "etcdpilot.workflows.backup.recovery",
     }
     assert loaded & {"asyncssh", "pydantic", *unused} == set()

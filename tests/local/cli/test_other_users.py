@@ -14,7 +14,7 @@ from typing import Any
 import pytest
 
 from etcdpilot.clusterfile.write import LocalMember, local_file
-from etcdpilot.console.selecting.endpoints import ClusterOptions
+from etcdpilot.console.selecting.endpoint_selection import ClusterOptions
 from etcdpilot.files import permissions
 from etcdpilot.files.atomic_writes import ACL
 from etcdpilot.files.permissions import find_weakness, is_private_group, require_private
@@ -23,7 +23,7 @@ from etcdpilot.hosts.consumer_host import ThisMachine
 from etcdpilot.model.errors import Refused, SpecError
 from etcdpilot.model.etcd.versions import Version
 from etcdpilot.model.knowledge import Known, Unknown
-from etcdpilot.model.spec.cluster import Directory
+from etcdpilot.model.spec.cluster_spec import Directory
 from etcdpilot.model.spec.consumers import ConsumerSpec, Program
 from etcdpilot.model.spec.logins import HostKeys, Ssh
 from etcdpilot.model.spec.users import Login, UserSpec

@@ -302,7 +302,7 @@ def on_ports_of_its_own() -> list[str]:
 
     Empty if the ports are free. If one is taken, root can use a network namespace with its own
     loopback interface; for other users, the test is skipped."""
-    from etcdpilot.hosts.local import is_taken
+    from etcdpilot.hosts.local_host import is_taken
 
     taken = [port for port in (2379, 2380, 4001) if is_taken(port)]
     if not taken:

@@ -10,7 +10,7 @@ from contextlib import suppress
 import pytest
 
 from etcdpilot import Client, Tls
-from etcdpilot.etcd.errors import Denied, EtcdError
+from etcdpilot.etcd.call_errors import Denied, EtcdError
 from lab.support.extent import LONG, only_long
 from lab.support.local.changing import KILLED, Cluster
 

@@ -22,8 +22,8 @@ from pathlib import Path
 
 import pytest
 
-from etcdpilot.etcd.client import CoreClient
-from etcdpilot.etcd.errors import EtcdError
+from etcdpilot.etcd.call_errors import EtcdError
+from etcdpilot.etcd.core_client import CoreClient
 from etcdpilot.features.confd.confd_log import ConfdLog
 from etcdpilot.features.confd.confd_settings import ConfdSettings
 from etcdpilot.features.confd.loops import Confd, EtcdSource, HistoryLost

@@ -9,8 +9,8 @@ from pathlib import Path
 
 import pytest
 
-from etcdpilot.etcd.client import CoreClient
-from etcdpilot.etcd.errors import Denied
+from etcdpilot.etcd.call_errors import Denied
+from etcdpilot.etcd.core_client import CoreClient
 from etcdpilot.hosts.setup.measurements import MEASURE, measured
 from etcdpilot.model.errors import Refused
 from etcdpilot.model.etcd.answers import Access

@@ -14,10 +14,10 @@ from pathlib import Path
 import pytest
 
 from etcdpilot.clusterfile.edit import set_option
-from etcdpilot.etcd.client import CoreClient
+from etcdpilot.etcd.call_errors import OutOfSpace
 from etcdpilot.etcd.cluster_connection import ClientConfig, TlsCredentials
+from etcdpilot.etcd.core_client import CoreClient
 from etcdpilot.etcd.endpoints import Endpoint
-from etcdpilot.etcd.errors import OutOfSpace
 from etcdpilot.etcd.http_session import HttpSession
 from etcdpilot.etcd.transport.channels import Tls
 from etcdpilot.etcd.v2.v2_client import FORM

@@ -14,7 +14,7 @@ from etcdpilot.etcd.endpoints import Endpoint
 from etcdpilot.model.etcd.versions import Version
 from etcdpilot.model.knowledge import Known
 from etcdpilot.model.plans.plans import Plan
-from etcdpilot.model.spec.cluster import Roster, RosterEntry
+from etcdpilot.model.spec.cluster_spec import Roster, RosterEntry
 from etcdpilot.model.state.membership import Membership
 from etcdpilot.observing.members.member_evidence import look_at_members
 from etcdpilot.state.directory import StateFolder

@@ -16,8 +16,8 @@ from pathlib import Path
 import pytest
 import pytest_asyncio
 
-from etcdpilot.etcd.client import CoreClient
 from etcdpilot.etcd.cluster_connection import ClusterConnection, TlsCredentials
+from etcdpilot.etcd.core_client import CoreClient
 from etcdpilot.etcd.transport.channels import Tls
 from etcdpilot.model.etcd.answers import Access
 from etcdpilot.observing.members.external_endpoints import find_cluster

@@ -13,7 +13,7 @@ from pathlib import Path
 
 import pytest
 
-from etcdpilot.etcd.client import CoreClient
+from etcdpilot.etcd.core_client import CoreClient
 from lab.generators.field_reports.cluster import PROOF, Cluster, Member, release, until
 from lab.generators.field_reports.following import follow
 from lab.generators.field_reports.machine import machine_of

@@ -9,7 +9,7 @@ import time
 import pytest
 
 from etcdpilot import Client
-from etcdpilot.etcd.errors import Denied
+from etcdpilot.etcd.call_errors import Denied
 from etcdpilot.hosts.processes import all_processes
 from lab.support.etcd_versions import usual_line
 from lab.support.extent import LONG, only_long

@@ -9,9 +9,9 @@ import signal
 import pytest
 
 from etcdpilot.etcd.api.txn import Put
+from etcdpilot.etcd.call_errors import Rejected
 from etcdpilot.etcd.cluster_connection import ClientConfig
 from etcdpilot.etcd.endpoints import Endpoint
-from etcdpilot.etcd.errors import Rejected
 from etcdpilot.etcd.http_session import get
 from etcdpilot.model.etcd.metric_table import METRICS
 from etcdpilot.observing.installed.local_consumers import API_SERVER

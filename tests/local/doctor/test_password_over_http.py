@@ -6,7 +6,7 @@ from contextlib import asynccontextmanager, suppress
 import pytest
 
 from etcdpilot import Client
-from etcdpilot.etcd.errors import EtcdError
+from etcdpilot.etcd.call_errors import EtcdError
 from lab.support.local.raw_etcd import RawCluster, free_ports
 from tests.local.doctor.endpoint_commands import ETCD, STEADY, healthy, run
 

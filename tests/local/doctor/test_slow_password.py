@@ -4,8 +4,8 @@ import asyncio
 
 import pytest
 
+from etcdpilot.etcd.call_errors import Failure
 from etcdpilot.etcd.cluster_connection import ClientConfig
-from etcdpilot.etcd.errors import Failure
 from etcdpilot.etcd.transport.calls import Calls
 from etcdpilot.etcd.transport.failures import error_of
 from etcdpilot.etcd.transport.methods import AUTHENTICATE

@@ -13,7 +13,7 @@ import pytest
 from etcdpilot.etcd.cluster_connection import CONNECT_SECONDS, ClusterConnection
 from etcdpilot.model.knowledge import Known
 from etcdpilot.observing.members.member_status import ANSWER_SECONDS, ask
-from etcdpilot.observing.recorded_state import credentials
+from etcdpilot.observing.state_reading import credentials
 from etcdpilot.state.directory import StateFolder
 from etcdpilot.testing.local_cluster import LocalCluster
 from lab.support.etcd_versions import Etcd, usual_line

@@ -9,8 +9,8 @@ from functools import partial
 import pytest
 
 from etcdpilot import If, Put
-from etcdpilot.etcd.client import CoreClient
-from etcdpilot.etcd.errors import Denied, NotFound, Unsupported
+from etcdpilot.etcd.call_errors import Denied, NotFound, Unsupported
+from etcdpilot.etcd.core_client import CoreClient
 from etcdpilot.model.etcd.answers import Access, Permission, WatchEvent
 from lab.support.local.etcd_clients import eventually, restart_member, tls_of
 from lab.support.local.raw_etcd import RawCluster

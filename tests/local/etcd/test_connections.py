@@ -15,8 +15,8 @@ import pytest
 import trustme
 
 import etcdpilot
-from etcdpilot.etcd.client import CoreClient
-from etcdpilot.etcd.errors import TlsFailed, Unavailable
+from etcdpilot.etcd.call_errors import TlsFailed, Unavailable
+from etcdpilot.etcd.core_client import CoreClient
 from etcdpilot.etcd.transport.channels import Tls
 from lab.support.local.etcd_clients import eventually, newest_release, restart_member, tls_of
 from lab.support.local.raw_etcd import Pki, RawCluster, expired_certificate, free_ports
@@ -339,7 +339,7 @@ SCRIPT = """
 import asyncio, sys
 from pathlib import Path
 from etcdpilot.etcd.transport.channels import Tls
-from etcdpilot.etcd.client import CoreClient as Client
+from etcdpilot.etcd.core_client import CoreClient as Client
 
 async def main(close):
     asyncio.get_running_loop().slow_callback_duration = 60  # asyncio must not report a slow machine

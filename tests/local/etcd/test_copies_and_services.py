@@ -7,8 +7,8 @@ import asyncio
 import pytest
 
 from etcdpilot import Client, Delete, Put
+from etcdpilot.etcd.call_errors import EtcdError
 from etcdpilot.etcd.endpoints import Endpoint
-from etcdpilot.etcd.errors import EtcdError
 from etcdpilot.etcd.transport import joined_members
 from etcdpilot.etcd.transport.joined_members import JoinedMembers
 from lab.support.local.etcd_clients import eventually, newest_release, restart_member, tls_of, value

@@ -7,8 +7,8 @@ import asyncio
 import pytest
 
 from etcdpilot.etcd.api.txn import Aspect, Delete, Get, If, Put, SortBy, Txn
-from etcdpilot.etcd.client import CoreClient
-from etcdpilot.etcd.errors import Compacted, Rejected
+from etcdpilot.etcd.call_errors import Compacted, Rejected
+from etcdpilot.etcd.core_client import CoreClient
 from etcdpilot.libs.key_value import KeyValue
 from etcdpilot.model.etcd.answers import DeleteResult, PutResult, RangeResult, TxnResult
 from lab.support.local.raw_etcd import RawCluster

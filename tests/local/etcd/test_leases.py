@@ -7,8 +7,8 @@ import asyncio
 import pytest
 
 from etcdpilot.etcd.api import leases
-from etcdpilot.etcd.client import CoreClient
-from etcdpilot.etcd.errors import NotFound
+from etcdpilot.etcd.call_errors import NotFound
+from etcdpilot.etcd.core_client import CoreClient
 from lab.support.local.etcd_clients import eventually, restart_member, tls_of
 from lab.support.local.raw_etcd import RawCluster
 

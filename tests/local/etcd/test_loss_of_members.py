@@ -13,8 +13,8 @@ import pytest
 from etcdpilot import Client, Lost
 from etcdpilot.etcd.api.txn import Put
 from etcdpilot.etcd.api.watch import Watcher
-from etcdpilot.etcd.client import CoreClient
-from etcdpilot.etcd.errors import EtcdError, Unavailable, UnknownOutcome
+from etcdpilot.etcd.call_errors import EtcdError, Unavailable, UnknownOutcome
+from etcdpilot.etcd.core_client import CoreClient
 from etcdpilot.model.etcd.answers import WatchEvent
 from lab.support.extent import only_long
 from lab.support.local.etcd_clients import (

@@ -10,8 +10,8 @@ from pathlib import Path
 
 import pytest
 
-from etcdpilot.etcd.client import CoreClient
-from etcdpilot.etcd.errors import OutOfSpace, Rejected, Unsupported
+from etcdpilot.etcd.call_errors import OutOfSpace, Rejected, Unsupported
+from etcdpilot.etcd.core_client import CoreClient
 from etcdpilot.model.etcd.answers import Alarm, AlarmType
 from lab.support.extent import only_long
 from lab.support.local.etcd_clients import eventually, leader_of
@@ -147,7 +147,7 @@ SNAPSHOT_AND_PEAK = """
 import asyncio, resource, sys
 from pathlib import Path
 from etcdpilot.etcd.transport.channels import Tls
-from etcdpilot.etcd.client import CoreClient as Client
+from etcdpilot.etcd.core_client import CoreClient as Client
 
 async def main():
     folder, endpoint = sys.argv[1:]

@@ -6,8 +6,8 @@ import asyncio
 
 import pytest
 
-from etcdpilot.etcd.client import CoreClient
-from etcdpilot.etcd.errors import NotFound, NotYet, Rejected, Unavailable
+from etcdpilot.etcd.call_errors import NotFound, NotYet, Rejected, Unavailable
+from etcdpilot.etcd.core_client import CoreClient
 from etcdpilot.model.etcd.answers import MemberAdded
 from lab.support.local.etcd_clients import eventually
 from lab.support.local.raw_etcd import RawCluster

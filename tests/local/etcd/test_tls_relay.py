@@ -15,9 +15,9 @@ from etcdpilot.applying.own_certificate import require_no_lockout
 from etcdpilot.catalog.log_summary import LogSummary
 from etcdpilot.catalog.lookup import MessageKind
 from etcdpilot.catalog.tally import RefusedCaller
+from etcdpilot.etcd.call_errors import TlsFailed, TlsProblem
 from etcdpilot.etcd.cluster_connection import ClusterConnection, TlsCredentials
 from etcdpilot.etcd.endpoints import Endpoint
-from etcdpilot.etcd.errors import TlsFailed, TlsProblem
 from etcdpilot.etcd.transport.channels import open_channel
 from etcdpilot.etcd.transport.connections import final_state
 from etcdpilot.etcd.transport.tls_relay import private_listener

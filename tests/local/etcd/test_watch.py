@@ -11,7 +11,7 @@ import pytest
 from etcdpilot import Client
 from etcdpilot.etcd.api.txn import Delete, Put
 from etcdpilot.etcd.api.watch import FAR_BEHIND, LARGE_EVENT, Interest, Watcher
-from etcdpilot.etcd.errors import Compacted, Unavailable
+from etcdpilot.etcd.call_errors import Compacted, Unavailable
 from etcdpilot.model.etcd.answers import EventType, WatchEvent, WatchProgress
 from lab.support.local.raw_etcd import RawCluster
 

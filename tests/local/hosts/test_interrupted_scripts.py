@@ -10,13 +10,13 @@ from pathlib import Path
 import pytest
 
 from etcdpilot.hosts.data_directory import own_data
-from etcdpilot.hosts.data_directory.data import look_at_data
+from etcdpilot.hosts.data_directory.data_state import look_at_data
 from etcdpilot.hosts.lock_on_host import NO_CHECK
 from etcdpilot.hosts.scripts import uninstall, write_files
 from etcdpilot.hosts.scripts.uninstall import FREE, Installation
 from etcdpilot.hosts.scripts.write_files import KEEP_ORIGINALS, MOVE_ASIDE, WRITE
 from etcdpilot.hosts.setup.install_etcd import FINISH, RECEIVE
-from etcdpilot.model.spec.files import FileToWrite
+from etcdpilot.model.spec.host_files import FileToWrite
 from tests.local.another_user import as_root
 
 OURS, THEIRS = "# Written by etcdpilot\n", "[Service]\nExecStart=/usr/bin/etcd\n"

@@ -22,7 +22,7 @@ from etcdpilot.hosts.scripts.write_files import GO_TO, MAKE_DATA_DIRECTORY, WRIT
 from etcdpilot.hosts.setup.probe_listener import LISTEN
 from etcdpilot.model.errors import HostFailed
 from etcdpilot.model.spec.consumers import ConsumerSpec, Program
-from etcdpilot.model.spec.files import FileToWrite
+from etcdpilot.model.spec.host_files import FileToWrite
 from etcdpilot.model.spec.logins import HostKeys, Ssh
 from etcdpilot.rendering.schedule import SCRIPT
 from tests.local.another_user import NOBODY, as_root, give_to_nobody

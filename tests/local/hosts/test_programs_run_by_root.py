@@ -12,7 +12,7 @@ from unittest.mock import AsyncMock
 
 import pytest
 
-from etcdpilot.drivers.systemd import SystemdDriver
+from etcdpilot.drivers.systemd_driver import SystemdDriver
 from etcdpilot.hosts.cluster_hosts import hosts_of
 from etcdpilot.hosts.data_directory.v2_store import CHECK_AS_ROOT
 from etcdpilot.hosts.lock_on_host import NO_CHECK

@@ -17,7 +17,7 @@ from typing import Any
 import pytest
 
 from etcdpilot.backups.export_lines import End, Head, LeaseLine, Line, Pair, read_line, write_line
-from etcdpilot.etcd.client import CoreClient
+from etcdpilot.etcd.core_client import CoreClient
 from etcdpilot.model.errors import Refused, SpecError
 from etcdpilot.testing.local_cluster import LocalCluster
 from etcdpilot.workflows.keys.writes import Imported, KeyImport

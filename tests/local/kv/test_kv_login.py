@@ -8,7 +8,7 @@ from collections.abc import Iterator
 
 import pytest
 
-from etcdpilot.etcd.client import CoreClient
+from etcdpilot.etcd.core_client import CoreClient
 from etcdpilot.model.etcd.answers import Access
 from etcdpilot.testing.local_cluster import LocalCluster
 from tests.local.kv.helping import call_with_client, command, environment

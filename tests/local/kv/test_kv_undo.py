@@ -14,8 +14,8 @@ from typing import Any
 import pytest
 
 from etcdpilot.etcd.api.txn import Put
-from etcdpilot.etcd.client import CoreClient
-from etcdpilot.etcd.errors import Failure, UnknownOutcome
+from etcdpilot.etcd.call_errors import Failure, UnknownOutcome
+from etcdpilot.etcd.core_client import CoreClient
 from etcdpilot.libs.salvage.new_member import member_json
 from etcdpilot.libs.snapshot.table_values import StoredMember
 from etcdpilot.libs.snapshot.writer import write_snapshot

@@ -13,7 +13,7 @@ from typing import Any
 
 import pytest
 
-from etcdpilot.etcd.client import CoreClient
+from etcdpilot.etcd.core_client import CoreClient
 from etcdpilot.testing.local_cluster import LocalCluster
 from tests.local.kv.helping import (
     call_with_client,

@@ -7,8 +7,8 @@ import json
 import pytest
 
 from etcdpilot.etcd.api.txn import Aspect, If, Put
-from etcdpilot.etcd.client import CoreClient
-from etcdpilot.etcd.errors import Unavailable, UnknownOutcome
+from etcdpilot.etcd.call_errors import Unavailable, UnknownOutcome
+from etcdpilot.etcd.core_client import CoreClient
 from etcdpilot.testing.local_cluster import LocalCluster
 from lab.support.extent import only_long
 from tests.local.kv.helping import Running, call_with_client, run

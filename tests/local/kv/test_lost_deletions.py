@@ -2,7 +2,7 @@
 
 import pytest
 
-from etcdpilot.etcd.errors import UnknownOutcome
+from etcdpilot.etcd.call_errors import UnknownOutcome
 from etcdpilot.features.keys.deletion import delete_prefix
 from etcdpilot.model.errors import ClusterFailed
 from tests.local.kv.helping import call_with_client

@@ -18,7 +18,7 @@ from etcdpilot.etcd.api.snapshot_stream import SnapshotStream
 from etcdpilot.features.keys.queries import tree
 from etcdpilot.features.keys.views import tree_json
 from etcdpilot.libs.snapshot.bbolt import Corrupt
-from etcdpilot.libs.snapshot.records import key_of
+from etcdpilot.libs.snapshot.key_records import key_of
 from etcdpilot.model.etcd.comparison import Effort
 from etcdpilot.model.reports.progress import listener
 from etcdpilot.observing.keys.key_scan import KeyScan, scan

@@ -11,11 +11,11 @@ from etcdpilot.hosts.data_directory.member_data import MemberData
 from etcdpilot.hosts.data_directory.own_data import OwnData
 from etcdpilot.hosts.foreign.this_machine import LocalMachine
 from etcdpilot.libs.snapshot.bbolt import BoltFile
-from etcdpilot.libs.snapshot.values import KeysHash
+from etcdpilot.libs.snapshot.snapshot_values import KeysHash
 from etcdpilot.model.errors import Refused
 from etcdpilot.model.etcd.versions import Version
 from etcdpilot.model.reports.starts import MemberLocation
-from etcdpilot.model.spec.cluster import Directory
+from etcdpilot.model.spec.cluster_spec import Directory
 from etcdpilot.model.staged_data import NewMemberData
 from etcdpilot.model.state.installed import LogSource
 from etcdpilot.model.state.restore_record import RestoreSource, can_bump

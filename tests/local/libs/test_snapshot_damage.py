@@ -15,9 +15,9 @@ from etcdpilot.libs.snapshot.bbolt import BoltFile, Corrupt
 from etcdpilot.libs.snapshot.mvcc import live_keys
 from etcdpilot.libs.snapshot.sizes import sizes_by_prefix
 from etcdpilot.libs.snapshot.snapshot_diff import differences
+from etcdpilot.libs.snapshot.snapshot_values import Expected, FaultKind, KeysHash
 from etcdpilot.libs.snapshot.tables import read_tables
 from etcdpilot.libs.snapshot.trailer import read_trailer
-from etcdpilot.libs.snapshot.values import Expected, FaultKind, KeysHash
 from etcdpilot.libs.snapshot.verify import verify
 from lab.support.extent import examples
 from lab.support.local.raw_etcd import found_binaries

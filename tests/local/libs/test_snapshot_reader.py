@@ -8,15 +8,15 @@ from pathlib import Path
 
 import pytest
 
-from etcdpilot.etcd.client import CoreClient
-from etcdpilot.etcd.errors import EtcdError
+from etcdpilot.etcd.call_errors import EtcdError
+from etcdpilot.etcd.core_client import CoreClient
 from etcdpilot.libs.snapshot.bbolt import BoltFile
 from etcdpilot.libs.snapshot.cluster_identity import is_of_cluster
 from etcdpilot.libs.snapshot.hashes import hash_of_keys, read_snapshot
 from etcdpilot.libs.snapshot.mvcc import OutOfRange, live_count, live_keys, read_revisions
+from etcdpilot.libs.snapshot.snapshot_values import KeysHash, Snapshot
 from etcdpilot.libs.snapshot.table_values import AlarmKind
 from etcdpilot.libs.snapshot.tables import read_tables
-from etcdpilot.libs.snapshot.values import KeysHash, Snapshot
 from etcdpilot.libs.snapshot.verify import verify
 from etcdpilot.model.etcd.answers import AlarmType
 from lab.support.local.raw_etcd import Binaries, RawCluster, usual_binaries

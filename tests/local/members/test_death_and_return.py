@@ -11,7 +11,7 @@ from pathlib import Path
 
 import pytest
 
-from etcdpilot.etcd.client import CoreClient
+from etcdpilot.etcd.core_client import CoreClient
 from etcdpilot.model.errors import EtcdpilotError
 from etcdpilot.model.etcd.answers import WatchEvent
 from etcdpilot.testing.local_cluster import LocalCluster

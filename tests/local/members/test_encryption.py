@@ -9,8 +9,8 @@ from unittest.mock import AsyncMock
 
 import pytest
 
+from etcdpilot.etcd.call_errors import Unavailable
 from etcdpilot.etcd.cluster_connection import ClusterConnection
-from etcdpilot.etcd.errors import Unavailable
 from lab.support.etcd_versions import Etcd, all_versions
 from lab.support.extent import LONG, in_turn, only_long
 from lab.support.local.changing import KILLED, Cluster, had_quorum

@@ -7,9 +7,9 @@ from unittest.mock import Mock
 
 import pytest
 
-from etcdpilot.applying.space import confirm_compaction
+from etcdpilot.applying.freeing_space import confirm_compaction
 from etcdpilot.etcd.api.txn import Put
-from etcdpilot.etcd.errors import OutOfSpace
+from etcdpilot.etcd.call_errors import OutOfSpace
 from etcdpilot.observing.keys import compaction
 from etcdpilot.observing.keys.key_scan import scan
 from lab.generators.doctor.real_faults import client_of, settled
@@ -129,7 +129,7 @@ async def test_what_a_compaction_leaves_is_known_before(small, monkeypatch):
 
 
 async def test_a_member_confirms_a_compaction_only_when_it_is_finished(small, monkeypatch):
-    monkeypatch.setattr("etcdpilot.applying.space.CONFIRMING_SECONDS", 120)
+    monkeypatch.setattr("etcdpilot.applying.freeing_space.CONFIRMING_SECONDS", 120)
     client, (_, endpoint) = small
     for _ in range(100):  # etcd pauses after each thousand
         answer = await client.kv.txn(then=[Put(f"/app/{n}", "v" * 200) for n in range(100)])

@@ -13,8 +13,8 @@ from pathlib import Path
 
 import pytest
 
-from etcdpilot.etcd.client import CoreClient
-from etcdpilot.etcd.errors import OutOfSpace
+from etcdpilot.etcd.call_errors import OutOfSpace
+from etcdpilot.etcd.core_client import CoreClient
 from etcdpilot.workflows.context import cluster_context, cluster_file
 from lab.support.etcd_versions import Etcd, usual_line, usual_lines
 from lab.support.extent import LONG, only_long

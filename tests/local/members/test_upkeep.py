@@ -16,7 +16,7 @@ from pathlib import Path
 
 import pytest
 
-from etcdpilot.applying.certificates import authority_spec, write_operator
+from etcdpilot.applying.certificate_issuing import authority_spec, write_operator
 from etcdpilot.libs.envelope.age_keys import new_identity, public_key_of
 from etcdpilot.model.etcd.answers import Alarm, AlarmType
 from etcdpilot.pki.authority import make_authority

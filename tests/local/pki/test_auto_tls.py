@@ -6,8 +6,8 @@ import pytest
 import trustme
 
 from etcdpilot import Client, Tls
+from etcdpilot.etcd.call_errors import TlsFailed
 from etcdpilot.etcd.cluster_connection import TlsCredentials
-from etcdpilot.etcd.errors import TlsFailed
 from etcdpilot.etcd.transport.tls_context import IN_DATA_DIRECTORY, is_for_every_address
 from etcdpilot.model.spec.certificates import Purpose
 from etcdpilot.observing.certificates.external_certificates import look_at_external_certificates

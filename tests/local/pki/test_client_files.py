@@ -17,21 +17,21 @@ from typing import Any
 
 import pytest
 
-from etcdpilot.applying.certificates import make_missing
+from etcdpilot.applying.certificate_issuing import make_missing
 from etcdpilot.applying.client_files import clients_to_follow
-from etcdpilot.applying.clients import issue_client, renew_clients
-from etcdpilot.applying.rotation import noted
+from etcdpilot.applying.client_issuing import issue_client, renew_clients
+from etcdpilot.applying.rotating import noted
 from etcdpilot.cli.pki.rotate_ca import trust_line
 from etcdpilot.files.atomic_writes import ACL, Owner, acl_of, find_owner
 from etcdpilot.model.errors import Refused, SpecError
-from etcdpilot.model.spec.cluster import ClusterSpec
+from etcdpilot.model.spec.cluster_spec import ClusterSpec
 from etcdpilot.model.state.recorded_state import MOST_FORMER
 from etcdpilot.model.state.rotation import RotationPhase
 from etcdpilot.model.steps.certificate_steps import AdvanceCaRotation
 from etcdpilot.model.steps.consumer_steps import RenewClients
 from etcdpilot.observing.certificates.issued_client_files import look_at_client
 from etcdpilot.observing.clock import SystemClock
-from etcdpilot.observing.recorded_state import remember
+from etcdpilot.observing.state_reading import remember
 from etcdpilot.pki.certificate_parser import read_certificate
 from etcdpilot.pki.client_options import ClientOptions
 from etcdpilot.state.directory import StateFolder
@@ -246,7 +246,7 @@ def test_a_renewal_that_could_not_write_its_files_succeeds_when_it_is_run_again(
 
     for _ in range(2):
         with monkeypatch.context() as full, pytest.raises(SpecError, match="cannot be written"):
-            full.setattr("etcdpilot.applying.clients.write_files", full_disk)
+            full.setattr("etcdpilot.applying.client_issuing.write_files", full_disk)
             issue(state, tmp_path)
     issue(state, tmp_path)
     assert read_certificate((tmp_path / "patroni.crt").read_bytes()).common_name == "writer"

@@ -13,8 +13,8 @@ import pytest
 from etcdpilot.clusterfile.load import load
 from etcdpilot.model.knowledge import Known, Unknown
 from etcdpilot.model.spec.certificates import AuthoritySpec, KeyKind, KeyUsage
-from etcdpilot.model.spec.cluster import ClusterSpec
-from etcdpilot.model.spec.files import FileObservation
+from etcdpilot.model.spec.cluster_spec import ClusterSpec
+from etcdpilot.model.spec.host_files import FileObservation
 from etcdpilot.model.state.membership import Membership
 from etcdpilot.model.state.observation import EtcdObservation, HostObservation, Observation, Process
 from etcdpilot.model.state.recorded_state import RecordedState

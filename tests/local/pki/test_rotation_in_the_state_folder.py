@@ -10,13 +10,13 @@ from typing import Any
 
 import pytest
 
-from etcdpilot.applying.rotation import make_next, noted, ready_for
+from etcdpilot.applying.rotating import make_next, noted, ready_for
 from etcdpilot.files.atomic_writes import write_private
 from etcdpilot.model.errors import SpecError
-from etcdpilot.model.spec.cluster import ClusterSpec
+from etcdpilot.model.spec.cluster_spec import ClusterSpec
 from etcdpilot.model.state.rotation import Rotation, RotationPhase
 from etcdpilot.model.steps.certificate_steps import AdvanceCaRotation
-from etcdpilot.observing.recorded_state import authority, trusted
+from etcdpilot.observing.state_reading import authority, trusted
 from etcdpilot.pki.certificate_parser import key_matches
 from etcdpilot.state.directory import KeptPair, StateFolder
 from etcdpilot.state.export import export_state, import_state, opened_export

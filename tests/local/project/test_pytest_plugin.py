@@ -24,7 +24,7 @@ import subprocess
 import time
 import pytest
 from etcdpilot import Client
-from etcdpilot.etcd.errors import NotYet
+from etcdpilot.etcd.call_errors import NotYet
 from etcdpilot.model.etcd.answers import Alarm, AlarmType
 
 async def test_a_key_is_still_there_after_the_leader_was_killed(etcd_cluster, etcd):

@@ -11,7 +11,7 @@ from datetime import UTC, datetime, timedelta
 import pytest
 from cryptography import x509
 
-from etcdpilot.model.reports.kept_copies import short_name
+from etcdpilot.model.reports.unused_data import short_name
 from etcdpilot.state.sealed_copy import open_copy
 from etcdpilot.workflows.backup.prune import HAS_DELETED_KEYS
 from lab.support.local.commands import Folder

@@ -15,7 +15,7 @@ import pytest
 
 from etcdpilot import SyncClient
 from etcdpilot.clusterfile.edit import set_option
-from etcdpilot.etcd.errors import NotYet, Unsupported
+from etcdpilot.etcd.call_errors import NotYet, Unsupported
 from lab.support.etcd_versions import all_versions
 from lab.support.extent import only_long
 from lab.support.local.changing import KILLED, Cluster

@@ -10,7 +10,7 @@ import pytest
 
 from etcdpilot import SyncClient
 from etcdpilot.clusterfile.edit import set_option
-from etcdpilot.etcd.errors import Unsupported
+from etcdpilot.etcd.call_errors import Unsupported
 from etcdpilot.model.etcd.capabilities import Capability
 from etcdpilot.model.etcd.etcd_option_table import OPTIONS
 from etcdpilot.model.etcd.etcd_options import available

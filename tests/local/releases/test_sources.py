@@ -12,7 +12,7 @@ from pathlib import Path
 import pytest
 
 from etcdpilot.model.errors import Refused, SpecError
-from etcdpilot.model.spec.cluster import Archive, Directory
+from etcdpilot.model.spec.cluster_spec import Archive, Directory
 from etcdpilot.releases.binaries import provide
 from lab.support.etcd_versions import every_line
 from tests.support.etcd_archive import ARCHITECTURE, Release

@@ -14,7 +14,7 @@ import pytest
 from etcdpilot.files.atomic_writes import write_private
 from etcdpilot.model.errors import SpecError
 from etcdpilot.model.spec.certificates import AuthoritySpec, CertificateSpec
-from etcdpilot.observing.recorded_state import authority, credentials, remember
+from etcdpilot.observing.state_reading import authority, credentials, remember
 from etcdpilot.pki.authority import issue, load_authority, make_authority
 from etcdpilot.pki.private_keys import key_pem
 from etcdpilot.state.directory import KeptPair, StateFolder

@@ -12,18 +12,18 @@ from dataclasses import dataclass, field
 from pathlib import Path
 
 from etcdpilot.backups.directory_store import DirectoryStore
-from etcdpilot.backups.interface import SnapshotStore, StoredFile, StoreFailed
+from etcdpilot.backups.store_interface import SnapshotStore, StoredFile, StoreFailed
 from etcdpilot.backups.stream.chains import Chains
 from etcdpilot.backups.stream.point_in_time import rebuilt
 from etcdpilot.backups.stream.recorded_moments import Period, locate, periods_of
 from etcdpilot.backups.stream.recorder import Pace
-from etcdpilot.etcd.client import CoreClient
 from etcdpilot.etcd.cluster_connection import ClientConfig
+from etcdpilot.etcd.core_client import CoreClient
 from etcdpilot.libs.key_value import KeyValue
 from etcdpilot.libs.snapshot.bbolt import BoltFile
 from etcdpilot.model.moments import PastMoment
 from etcdpilot.model.reports.recording_notes import Recording
-from etcdpilot.model.spec.cluster import ClientAccess
+from etcdpilot.model.spec.cluster_spec import ClientAccess
 from etcdpilot.model.spec.external_cluster import external_cluster
 from etcdpilot.state.directory import StateFolder
 from etcdpilot.state.records import RECORDING

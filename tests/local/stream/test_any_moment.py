@@ -14,7 +14,7 @@ import pytest
 from etcdpilot.backups.stream.point_in_time import rebuilt
 from etcdpilot.backups.stream.recorded_moments import locate
 from etcdpilot.etcd.api.txn import Delete, If, Put, Txn
-from etcdpilot.etcd.client import CoreClient
+from etcdpilot.etcd.core_client import CoreClient
 from etcdpilot.libs.key_value import KeyValue
 from etcdpilot.model.errors import ClusterFailed
 from etcdpilot.model.moments import PastMoment

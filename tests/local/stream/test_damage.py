@@ -22,7 +22,7 @@ from etcdpilot.libs.archives.extractor import zstd
 from etcdpilot.libs.envelope.age_keys import identities_in, new_identity, public_key_of
 from etcdpilot.model.errors import Refused
 from etcdpilot.model.moments import PastMoment
-from etcdpilot.model.spec.backups import BackupKeys
+from etcdpilot.model.spec.backup_settings import BackupKeys
 from etcdpilot.state.directory import StateFolder
 from etcdpilot.workflows.context.recorded_changes import chains_in
 from lab.support.local.raw_etcd import RawCluster, found_binaries

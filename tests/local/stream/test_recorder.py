@@ -22,21 +22,21 @@ from etcdpilot.backups.stream.recorder import bytes_for_base
 from etcdpilot.backups.stream.segments import packed, parsed
 from etcdpilot.backups.verification import backups
 from etcdpilot.etcd.api.txn import Put
-from etcdpilot.etcd.client import CoreClient
 from etcdpilot.etcd.cluster_connection import ClientConfig
+from etcdpilot.etcd.core_client import CoreClient
 from etcdpilot.libs.envelope.age_keys import new_identity, public_key_of
 from etcdpilot.libs.envelope.sealed_streams import WrongKey, unsealed
 from etcdpilot.libs.envelope.signatures import new_signing_key
 from etcdpilot.libs.snapshot.bbolt import BoltFile
+from etcdpilot.libs.snapshot.snapshot_values import RetentionPolicy
 from etcdpilot.libs.snapshot.table_values import Tables
 from etcdpilot.libs.snapshot.tables import read_tables
-from etcdpilot.libs.snapshot.values import RetentionPolicy
 from etcdpilot.model.errors import Refused
 from etcdpilot.model.etcd import comparison
 from etcdpilot.model.etcd.answers import Header
 from etcdpilot.model.moments import PastMoment
 from etcdpilot.model.reports.recording_notes import Recording
-from etcdpilot.model.spec.backups import BackupKeys, StreamSpec
+from etcdpilot.model.spec.backup_settings import BackupKeys, StreamSpec
 from etcdpilot.state.directory import StateFolder
 from etcdpilot.state.records import RECORDING, SAVED_CLUSTER
 from etcdpilot.workflows.backup.backups import take_backup

@@ -12,13 +12,13 @@ from pathlib import Path
 import pytest
 
 from etcdpilot.backups.directory_store import DirectoryStore
-from etcdpilot.backups.interface import SnapshotStore, StoreFailed
 from etcdpilot.backups.keyring import Keyring
+from etcdpilot.backups.store_interface import SnapshotStore, StoreFailed
 from etcdpilot.backups.stream.mirror import ChainMirror
 from etcdpilot.libs.envelope.age_keys import new_identity, public_key_of
-from etcdpilot.libs.snapshot.values import RetentionPolicy
+from etcdpilot.libs.snapshot.snapshot_values import RetentionPolicy
 from etcdpilot.model.moments import PastMoment
-from etcdpilot.model.spec.backups import BackupKeys, StreamSpec
+from etcdpilot.model.spec.backup_settings import BackupKeys, StreamSpec
 from etcdpilot.state.directory import StateFolder
 from etcdpilot.workflows.backup.prune import prune
 from lab.support.extent import LONG

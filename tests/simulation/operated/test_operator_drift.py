@@ -2,7 +2,7 @@
 
 import pytest
 
-from etcdpilot.kube.interface import KubeForbidden
+from etcdpilot.kube.api_types import KubeForbidden
 from etcdpilot.model.plans.events import Started
 from etcdpilot.model.state.edited_objects import WRITTEN_ANNOTATION
 from etcdpilot.state.runs import RunRecord

@@ -7,7 +7,7 @@ import pytest
 from etcdpilot.features.operator import conditions, lookout, proposals, status_writer
 from etcdpilot.features.operator.round import Round
 from etcdpilot.features.operator.verdict import RoundVerdict
-from etcdpilot.workflows.context import resources
+from etcdpilot.workflows.context import operated_clusters
 from lab.generators.simulate.operated.sequences import (
     Happening,
     OperatorSequence,
@@ -86,7 +86,7 @@ DEFECTS = {
     "A cured finding is still shown.": [(Round, "recheck_errors", nothing)],
     "The backups have stopped.": [(Round, "maintain", maintain_if_valid)],
     "After a round, workingVoters is wrong.": [
-        (resources, "last_valid_spec", lambda _: {}),
+        (operated_clusters, "last_valid_spec", lambda _: {}),
         (conditions, "UNSEEN", {}),
     ],
     "A failed restore has stayed armed.": [(proposals, "expire_after", nothing)],

@@ -5,7 +5,7 @@ import copy
 from concurrent.futures import ThreadPoolExecutor
 from itertools import count
 
-from etcdpilot.kube.interface import KubeConflict, KubeNotFound, KubeUnreachable
+from etcdpilot.kube.api_types import KubeConflict, KubeNotFound, KubeUnreachable
 
 
 class ObjectsInMemory:

@@ -26,7 +26,7 @@ from etcdpilot.applying.engine import carry_out
 from etcdpilot.model.errors import ClusterFailed
 from etcdpilot.model.plans.events import Done, Failed, PlanBecameStale
 from etcdpilot.model.plans.plans import Plan
-from etcdpilot.model.spec.cluster import ClusterSpec
+from etcdpilot.model.spec.cluster_spec import ClusterSpec
 from tests.support.doubles.simulated_cluster import SimulatedCluster
 from tests.support.doubles.simulated_trust import SimulatedTlsCluster
 

@@ -14,7 +14,7 @@ from etcdpilot.libs.identifiers import as_hex, member_id
 from etcdpilot.model.errors import ClusterFailed, HostFailed
 from etcdpilot.model.etcd.answers import MemberEntry
 from etcdpilot.model.etcd.versions import Version
-from etcdpilot.model.spec.files import (
+from etcdpilot.model.spec.host_files import (
     AuthorityBundle,
     FileObservation,
     FileSpec,

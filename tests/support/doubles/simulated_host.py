@@ -11,8 +11,8 @@ from etcdpilot.libs.identifiers import as_hex
 from etcdpilot.model.etcd.versions import Version
 from etcdpilot.model.knowledge import Absent, Known, Unknown
 from etcdpilot.model.spec.certificates import CertificateFacts
-from etcdpilot.model.spec.cluster import MemberSpec
-from etcdpilot.model.spec.files import FileObservation
+from etcdpilot.model.spec.cluster_spec import MemberSpec
+from etcdpilot.model.spec.host_files import FileObservation
 from etcdpilot.model.state.observation import (
     DataObservation,
     HostObservation,

@@ -15,7 +15,7 @@ from etcdpilot.model.etcd.answers import Alarm, Header, MemberEntry, MemberStatu
 from etcdpilot.model.etcd.versions import Version
 from etcdpilot.model.knowledge import Known, Unknown
 from etcdpilot.model.plans.plans import Plan, PlanningInput
-from etcdpilot.model.spec.cluster import ClusterSpec, Roster
+from etcdpilot.model.spec.cluster_spec import ClusterSpec, Roster
 from etcdpilot.model.spec.users import AuthObservation
 from etcdpilot.model.state.membership import Membership
 from etcdpilot.model.state.observation import EtcdObservation, Observation

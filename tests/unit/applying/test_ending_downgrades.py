@@ -8,7 +8,7 @@ from types import SimpleNamespace
 import pytest
 
 from etcdpilot.applying import members
-from etcdpilot.etcd.errors import Rejected, UnknownOutcome
+from etcdpilot.etcd.call_errors import Rejected, UnknownOutcome
 from etcdpilot.model.knowledge import Known, Unknown
 from etcdpilot.model.state.observation import EtcdObservation
 

@@ -4,7 +4,7 @@ from unittest.mock import AsyncMock, Mock
 
 import pytest
 
-from etcdpilot.applying import corrections
+from etcdpilot.applying import correcting_members
 from etcdpilot.diagnosing.wording.option_edits import change_options, target_of
 from etcdpilot.model.corrections import MemberCorrection
 from tests.unit.diagnosing.installed_files import after_edits
@@ -30,9 +30,9 @@ async def test_no_rollback_starts_another_history(
     if was_interrupted:
         installed = after_edits(tmp_path / "h2", edits)
     restore, restart = AsyncMock(), AsyncMock(return_value="")
-    monkeypatch.setattr(corrections.ForeignMember, "restore_files", restore)
-    monkeypatch.setattr(corrections, "restart", restart)
+    monkeypatch.setattr(correcting_members.ForeignMember, "restore_files", restore)
+    monkeypatch.setattr(correcting_members, "restart", restart)
 
-    await corrections.roll_back(correction, "exits", Mock(installed=[installed]))
+    await correcting_members.roll_back(correction, "exits", Mock(installed=[installed]))
 
     assert restore.called == restart.called == goes_back

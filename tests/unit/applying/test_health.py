@@ -15,8 +15,8 @@ from etcdpilot.applying import waits
 from etcdpilot.applying.health import data_proof
 from etcdpilot.etcd.api.kv import Kv
 from etcdpilot.etcd.api.range_pages import Ranges
+from etcdpilot.etcd.call_errors import Compacted, Unavailable
 from etcdpilot.etcd.endpoints import Endpoint
-from etcdpilot.etcd.errors import Compacted, Unavailable
 from etcdpilot.libs.key_value import KeyValue
 from etcdpilot.model.errors import ClusterFailed
 from etcdpilot.model.etcd.answers import Alarm, AlarmType, HashOfKeys, Header

@@ -11,7 +11,7 @@ from etcdpilot.model.spec.abilities import OF_SYSTEMD
 from etcdpilot.model.state.member_state import Port
 from etcdpilot.model.state.membership import Membership, MemberState
 from etcdpilot.observing.probes.ports import PeerAnswer
-from etcdpilot.platforms.kubernetes import MemberPods
+from etcdpilot.platforms.pod_platform import MemberPods
 
 NEVER = None
 CASES = {

@@ -2,7 +2,7 @@
 
 import pytest
 
-from etcdpilot.etcd.errors import Failure
+from etcdpilot.etcd.call_errors import Failure
 from etcdpilot.etcd.transport.failures import error_of, is_answer_lost
 
 

@@ -18,7 +18,7 @@ from etcdpilot.hosts.scripts import shell_words
 from etcdpilot.model.errors import HostFailed
 from etcdpilot.model.knowledge import Known
 from etcdpilot.model.spec.consumers import RESTART_NEEDED, ConsumerObservation
-from etcdpilot.model.spec.files import FileObservation
+from etcdpilot.model.spec.host_files import FileObservation
 from etcdpilot.model.state.recorded_state import RecordedState
 from etcdpilot.model.steps.consumer_steps import PauseFailover, ResumeFailover
 from etcdpilot.observing.clock import SystemClock

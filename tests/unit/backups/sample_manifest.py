@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from datetime import datetime, timedelta, timezone
 
-from etcdpilot.libs.snapshot.values import KeysHash, Manifest
+from etcdpilot.libs.snapshot.snapshot_values import KeysHash, Manifest
 
 TAKEN = datetime(2026, 1, 31, 23, 59, 58, 700_000, tzinfo=timezone(timedelta(hours=2)))
 MANIFEST = Manifest(

@@ -17,8 +17,8 @@ from etcdpilot.backups.keyring import Keyring
 from etcdpilot.backups.lineage import Attribution, Lineage, UnclearLineage
 from etcdpilot.backups.verification import NoBackup, backup_named
 from etcdpilot.console.results.backup_output import backups_text
-from etcdpilot.libs.snapshot.values import Manifest, RetentionPolicy
-from etcdpilot.model.spec.backups import BackupKeys, StoreSpec
+from etcdpilot.libs.snapshot.snapshot_values import Manifest, RetentionPolicy
+from etcdpilot.model.spec.backup_settings import BackupKeys, StoreSpec
 from etcdpilot.state.directory import LockedState, StateFolder
 from etcdpilot.state.records import IDENTITY, LINEAGE_SUFFIX, Identity
 from etcdpilot.state.restores import note_former

@@ -7,7 +7,7 @@ from unittest.mock import AsyncMock
 
 import pytest
 
-from etcdpilot.backups.interface import FileLocked, InUse, NotThere
+from etcdpilot.backups.store_interface import FileLocked, InUse, NotThere
 from etcdpilot.backups.stream import chain_retention
 from etcdpilot.backups.stream.chains import Chain
 from etcdpilot.backups.stream.segments import segment_name

@@ -7,7 +7,7 @@ from etcdpilot.backups.catalogue import list_backups, manifest_bytes
 from etcdpilot.backups.directory_store import DirectoryStore
 from etcdpilot.backups.keyring import Keyring, Sealing, authenticity_of, signed
 from etcdpilot.libs.envelope.signatures import new_signing_key
-from etcdpilot.model.spec.backups import BackupKeys
+from etcdpilot.model.spec.backup_settings import BackupKeys
 from etcdpilot.state.records import BACKUP_SIGNING, IDENTITY, Identity, SigningKey
 from etcdpilot.workflows.backup.new_signer import sign_files
 from tests.support.states import writing

@@ -9,7 +9,7 @@ from etcdpilot.backups.replaced_keys import collecting_replaced, read_replaced
 from etcdpilot.libs.envelope.age_keys import new_identity, public_key_of
 from etcdpilot.libs.key_value import KeyValue
 from etcdpilot.model.errors import SpecError
-from etcdpilot.model.spec.backups import BackupKeys
+from etcdpilot.model.spec.backup_settings import BackupKeys
 
 NOW = datetime(2027, 1, 1, tzinfo=UTC)
 KEYS = {b"/a\xff": KeyValue(b"/a\xff", b"\0hush", 0, 0, 0, -7), b"/absent": None}

@@ -79,7 +79,7 @@ async def test_a_data_directory_says_if_nothing_has_confirmed_its_values(tmp_pat
 def test_only_a_salvage_needs_sqlite(tmp_path: Path) -> None:
     script = (
         "import sys, runpy; sys.modules['sqlite3'] = None\n"
-        "import etcdpilot.workflows.members.cluster_removal, etcdpilot.workflows.backup.restore\n"
+        "import etcdpilot.workflows.members.cluster_removal, etcdpilot.workflows.backup.snapshot_restore\n"
         "import etcdpilot.workflows.backup.recovery\n"
         "runpy.run_module('etcdpilot', run_name='__main__')"
     )

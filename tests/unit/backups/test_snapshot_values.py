@@ -11,7 +11,7 @@ from hypothesis import given
 from hypothesis import strategies as some
 
 from etcdpilot.backups.host_snapshots import HostSnapshot, not_collected
-from etcdpilot.libs.snapshot.values import (
+from etcdpilot.libs.snapshot.snapshot_values import (
     Fault,
     FaultKind,
     KeysHash,

@@ -13,7 +13,7 @@ from etcdpilot.backups.lineage import Attribution, Lineage
 from etcdpilot.backups.stream.chain_retention import ages_of, due_parts
 from etcdpilot.backups.stream.chains import Chain
 from etcdpilot.libs.snapshot.origins import StateLabel, TimelineEnd
-from etcdpilot.libs.snapshot.values import Manifest, RetentionPolicy
+from etcdpilot.libs.snapshot.snapshot_values import Manifest, RetentionPolicy
 from etcdpilot.planning.commands.kept_backups import displacing, is_worth_reading, kept
 from etcdpilot.state.records import FORMER, REVISION
 from etcdpilot.workflows.state.stored_states import state_in

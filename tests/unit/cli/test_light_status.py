@@ -17,7 +17,7 @@ OF_STATUS = (
 NOT_NEEDED = {
     "shutil",
     "etcdpilot.model.spec.certificates",
-    "etcdpilot.model.spec.files",
+    "etcdpilot.model.spec.host_files",
     "etcdpilot.model.reports.starts",
     "etcdpilot.model.steps.steps",
     "etcdpilot.rendering.options",

@@ -13,7 +13,7 @@ import yaml
 from etcdpilot.clusterfile import checked_file_cache, yamltree
 from etcdpilot.clusterfile.load import load
 from etcdpilot.model.errors import SpecError
-from etcdpilot.model.spec.cluster import (
+from etcdpilot.model.spec.cluster_spec import (
     Archive,
     Automatic,
     Directory,

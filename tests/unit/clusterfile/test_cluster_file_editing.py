@@ -24,10 +24,10 @@ from etcdpilot.clusterfile.load import load
 from etcdpilot.files.user_files import read_text
 from etcdpilot.libs.yaml_text import Setting
 from etcdpilot.model.errors import SpecError
-from etcdpilot.model.spec.cluster import ClusterSpec
+from etcdpilot.model.spec.cluster_spec import ClusterSpec
 from etcdpilot.state.directory import StateFolder
 from etcdpilot.workflows.backup.backup_schedule import end_schedule
-from etcdpilot.workflows.change.interface import CurrentFile
+from etcdpilot.workflows.change.change_interface import CurrentFile
 from lab.support.extent import examples
 
 FLOW = """\

@@ -17,7 +17,7 @@ from etcdpilot.clusterfile.write import LocalMember, init_file, local_file
 from etcdpilot.libs.identifiers import cluster_id, member_id
 from etcdpilot.model.addresses import MemberUrl
 from etcdpilot.model.errors import SpecError
-from etcdpilot.model.spec.cluster import (
+from etcdpilot.model.spec.cluster_spec import (
     Automatic,
     Directory,
     HostKeys,

@@ -15,7 +15,7 @@ from etcdpilot.clusterfile.write import pods_file
 from etcdpilot.model.advice import Command
 from etcdpilot.model.errors import SpecError
 from etcdpilot.model.etcd.versions import Version
-from etcdpilot.model.spec.cluster import ClusterSpec
+from etcdpilot.model.spec.cluster_spec import ClusterSpec
 from etcdpilot.model.state.recorded_state import RecordedState
 from etcdpilot.platforms.member_files import wanted_files
 from etcdpilot.rendering.certificate_files import server_certificate

@@ -11,7 +11,7 @@ from etcdpilot.clusterfile.edit import add_member
 from etcdpilot.clusterfile.load import load
 from etcdpilot.model.errors import SpecError
 from etcdpilot.model.etcd.releases import RECOMMENDED, completed
-from etcdpilot.model.spec.backups import plain_schedule
+from etcdpilot.model.spec.backup_settings import plain_schedule
 from etcdpilot.workflows.change.edited_file import replace_text
 from lab.support.samples.saved_forms import TEXTS
 from tests.support.cluster_files import load_file

@@ -14,15 +14,15 @@ from click.testing import CliRunner
 
 from etcdpilot import EtcdError
 from etcdpilot.cli.main import main, run_command
-from etcdpilot.console.advice import shown
+from etcdpilot.console.shown_advice import shown
 from etcdpilot.console.text import wrapped
 from etcdpilot.model.advice import Advice, Command, Remedy, rendered
 from etcdpilot.model.advice_json import remedy_fields
 from etcdpilot.model.errors import Refused
 from etcdpilot.model.findings import Finding, Severity
 from etcdpilot.model.json_values import from_json, to_json
-from etcdpilot.model.reports.backups import Backups, MissingSchedule
-from etcdpilot.model.reports.maintenance import Trouble
+from etcdpilot.model.reports.known_backups import Backups, MissingSchedule
+from etcdpilot.model.reports.upkeep_tasks import Trouble
 from etcdpilot.model.selection import Selection
 from etcdpilot.testing.local_cluster import with_advice_as_text
 from lab.generators.simulate.world.database import file_of

@@ -18,7 +18,7 @@ from etcdpilot.model.advice import Remedy
 from etcdpilot.model.errors import Refused
 from etcdpilot.model.next_step import ACCEPT_LOSS, Question, Repair, Topic
 from etcdpilot.model.plans.plans import Plan
-from etcdpilot.model.spec.cluster import HostKind
+from etcdpilot.model.spec.cluster_spec import HostKind
 from etcdpilot.model.steps.member_steps import RemoveMember
 from etcdpilot.planning.checks.proof import planned_steps
 from etcdpilot.workflows.repair.loop import RepairLoop

@@ -141,7 +141,9 @@ def test_the_next_repair_shows_the_restore_of_a_killed_one_once(
     monkeypatch.setenv("XDG_STATE_HOME", str(tmp_path))
     cluster = Mock(state=tmp_path)
     last = Mock(cluster_id=last_id)
-    monkeypatch.setattr("etcdpilot.workflows.backup.restore.completed_restore", lambda _: last)
+    monkeypatch.setattr(
+        "etcdpilot.workflows.backup.snapshot_restore.completed_restore", lambda _: last
+    )
     killed, second, third = (Mock(report=RepairReport()) for _ in range(3))
     continue_killed_repair(cluster, killed)
     killed.report.note_restore("c1")

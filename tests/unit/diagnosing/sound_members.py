@@ -6,7 +6,7 @@ from copy import replace
 from pathlib import Path
 
 from etcdpilot.model.state.installed import HostInspection, InstalledMember
-from etcdpilot.workflows.change.failed_starts import locate_member
+from etcdpilot.workflows.change.member_locations import locate_member
 from tests.unit.diagnosing.installed_files import (
     install,
     layouts,

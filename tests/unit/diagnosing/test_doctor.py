@@ -24,7 +24,6 @@ from etcdpilot.model.etcd.v2_api import V2Store
 from etcdpilot.model.findings import Finding, Severity
 from etcdpilot.model.knowledge import Known, Unknown
 from etcdpilot.model.plans.plans import PlannedStep, Refusal
-from etcdpilot.model.reports.backups import Backups, MissingSchedule
 from etcdpilot.model.reports.client_path_results import (
     Addresses,
     ClientAdmission,
@@ -37,11 +36,12 @@ from etcdpilot.model.reports.client_path_results import (
 from etcdpilot.model.reports.evidence import ClusterEvidence, Consumer, LivenessProbe
 from etcdpilot.model.reports.handshakes import Handshake, HandshakeOutcome
 from etcdpilot.model.reports.health_answers import Proof
+from etcdpilot.model.reports.known_backups import Backups, MissingSchedule
 from etcdpilot.model.reports.past_data_signs import PastData
 from etcdpilot.model.reports.reachability import OpenConnections, PeerListener, SigningCa
 from etcdpilot.model.reports.recording_notes import Recording, StreamGap
 from etcdpilot.model.reports.scanned_keys import Contents, Undecodable
-from etcdpilot.model.spec.backups import (
+from etcdpilot.model.spec.backup_settings import (
     BackupComparison,
     BackupMark,
     BackupSpec,

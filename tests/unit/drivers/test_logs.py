@@ -9,7 +9,7 @@ import pytest
 from etcdpilot.drivers import log_readers
 from etcdpilot.drivers.log_readers import ContainerLog, HostLog
 from etcdpilot.hosts.foreign.this_machine import LocalMachine
-from etcdpilot.kube.interface import KubeRejected
+from etcdpilot.kube.api_types import KubeRejected
 from etcdpilot.model.errors import SpecError
 from etcdpilot.model.state.installed import LogSource
 from etcdpilot.workflows.doctor.member_logs import follow, installed_reader, line_of, tail_of

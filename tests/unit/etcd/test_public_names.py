@@ -59,7 +59,7 @@ def test_an_import_that_people_guess_works(line: str) -> None:
     ("line", "call"),
     [
         ("from etcdpilot.etcd import Etcd", "from etcdpilot import Client"),
-        ("from etcdpilot.etcd.client import EtcdClient", "from etcdpilot import Client"),
+        ("from etcdpilot.etcd.core_client import EtcdClient", "from etcdpilot import Client"),
         ("from etcdpilot import Lock", "client.lock(NAME)"),
         ("from etcdpilot.stores.lock import Lock", "client.lock(NAME)"),
         ("import etcdpilot.client", "etcdpilot.connect()"),

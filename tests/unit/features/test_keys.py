@@ -13,7 +13,7 @@ from click.testing import CliRunner
 from etcdpilot.backups.export_lines import End, Head, LeaseLine, Line, Pair, read_line
 from etcdpilot.cli.main import main
 from etcdpilot.etcd.api.txn import Get, Put
-from etcdpilot.etcd.errors import Denied, Failure
+from etcdpilot.etcd.call_errors import Denied, Failure
 from etcdpilot.features.keys.arguments import KeyCluster
 from etcdpilot.libs.key_value import KeyValue
 from etcdpilot.model.errors import SpecError

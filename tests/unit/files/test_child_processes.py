@@ -11,7 +11,7 @@ from etcdpilot.backups.providers import PROVIDERS
 from etcdpilot.features.confd import resource_update
 from etcdpilot.files import environment
 from etcdpilot.hosts.consumer_host import RUN_LINE, ThisMachine
-from etcdpilot.hosts.local import member_environment
+from etcdpilot.hosts.local_host import member_environment
 
 SOURCE = Path(etcdpilot.__file__).parent
 STARTS = re.compile(

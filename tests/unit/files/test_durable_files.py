@@ -45,7 +45,7 @@ KNOWN_CALLS = {
     "files/atomic_writes.py": 2,
     "files/secret_files.py": 1,
     "hosts/connection/ssh_login.py": 1,
-    "hosts/local.py": 1,
+    "hosts/local_host.py": 1,
     "libs/durable_files.py": 2,
     "libs/snapshot/writer.py": 1,
     "state/restores.py": 3,

@@ -44,7 +44,7 @@ NOT_OF_USERS = (
     "files/scripts.py",
     "model/etcd/metric_table.py",
     "observing/installed/local_consumers.py",
-    "observing/recorded_state.py",
+    "observing/state_reading.py",
     "observing/probes/sockets.py",
     "rendering/container_runs.py",
     "state/adoptions.py",

@@ -2,8 +2,8 @@
 
 import subprocess
 
-from etcdpilot.hosts.local import LocalHost
-from etcdpilot.model.spec.files import FileToWrite
+from etcdpilot.hosts.local_host import LocalHost
+from etcdpilot.model.spec.host_files import FileToWrite
 
 
 async def files_that_git_sees(repository, home):

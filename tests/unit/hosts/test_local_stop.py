@@ -7,8 +7,8 @@ from pathlib import Path
 
 import pytest
 
-from etcdpilot.hosts.interface import HostQuery
-from etcdpilot.hosts.local import LocalHost, is_taken
+from etcdpilot.hosts.host_interface import HostQuery
+from etcdpilot.hosts.local_host import LocalHost, is_taken
 from etcdpilot.hosts.processes import is_running
 
 # The kernel frees the memory of a killed process before it closes its sockets.

@@ -2,7 +2,7 @@ import errno
 import select
 import socket
 
-from etcdpilot.hosts.local import is_taken
+from etcdpilot.hosts.local_host import is_taken
 
 
 def free_port():

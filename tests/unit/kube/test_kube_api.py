@@ -19,9 +19,9 @@ import trustme
 import yaml
 
 from etcdpilot.etcd.transport import dialer
-from etcdpilot.kube import api_factory, interface, transport
-from etcdpilot.kube.client import KubeApi
-from etcdpilot.kube.interface import POD, SECRET
+from etcdpilot.kube import api_factory, api_types, transport
+from etcdpilot.kube.api_client import KubeApi
+from etcdpilot.kube.api_types import POD, SECRET
 from etcdpilot.kube.kubeconfig import find_access, proxy_for
 from etcdpilot.kube.port_forward import through_pods
 from etcdpilot.model.advice import Command
@@ -249,7 +249,7 @@ async def test_an_exec_plugin_runs_once_and_again_when_its_token_is_refused(tmp_
     ],
 )
 async def test_a_failed_exec_plugin_is_reported_in_its_own_words(tmp_path, server, user, cause):
-    with pytest.raises(interface.KubeUnauthorized, match=cause):
+    with pytest.raises(api_types.KubeUnauthorized, match=cause):
         await client(tmp_path, server, user).get(POD, "n", "a")
 
 
@@ -308,7 +308,7 @@ async def test_a_plugin_is_heard_while_it_waits_and_may_answer_in_yaml(
 async def test_a_quota_is_not_blamed_on_the_login(tmp_path, server):
     server.answers = [(403, {"message": 'pods "a" is forbidden: exceeded quota: own'})]
     pod = {"apiVersion": "v1", "kind": "Pod", "metadata": {"namespace": "n", "name": "a"}}
-    with pytest.raises(interface.KubeForbidden, match="Raise that ResourceQuota"):
+    with pytest.raises(api_types.KubeForbidden, match="Raise that ResourceQuota"):
         await client(tmp_path, server).create(pod, dry_run=True)
     assert "dryRun=All" in server.asked[0][1]
 
@@ -326,12 +326,12 @@ async def test_a_replaced_token_file_is_read_again(tmp_path, server):
 @pytest.mark.parametrize(
     ("status", "error"),
     [
-        (401, interface.KubeUnauthorized),
-        (403, interface.KubeForbidden),
-        (404, interface.KubeNotFound),
-        (409, interface.KubeConflict),
-        (422, interface.KubeRejected),
-        (501, interface.KubeUnreachable),
+        (401, api_types.KubeUnauthorized),
+        (403, api_types.KubeForbidden),
+        (404, api_types.KubeNotFound),
+        (409, api_types.KubeConflict),
+        (422, api_types.KubeRejected),
+        (501, api_types.KubeUnreachable),
     ],
 )
 async def test_each_refusal_names_the_verb_and_the_resource(tmp_path, server, status, error):
@@ -348,7 +348,7 @@ async def test_a_server_that_fails_for_a_moment_is_asked_again(tmp_path, server,
     server.answers = [(500, {}), (BREAKS,), (503, {}), (200, {"kind": "Pod"})]
     assert await api.patch(POD, "n", "a", {}) == {"kind": "Pod"}
     server.answers = [(504, {"message": "etcdserver: request timed out"})] * 5
-    with pytest.raises(interface.KubeUnreachable, match=r"timed out\n.*the same command again"):
+    with pytest.raises(api_types.KubeUnreachable, match=r"timed out\n.*the same command again"):
         await api.get(POD, "n", "a")
     assert len(server.asked) == 8
 
@@ -357,7 +357,7 @@ async def test_a_budget_and_a_silent_kubelet_are_not_asked_again(tmp_path, serve
     api = client(tmp_path, server)
     server.answers = [(429, {}), (500, {})]
     assert not await api.evict("n", "a")
-    with pytest.raises(interface.KubeUnreachable):
+    with pytest.raises(api_types.KubeUnreachable):
         await api.logs("n", "a")
     assert len(server.asked) == 2
 
@@ -374,18 +374,18 @@ def test_a_person_may_need_longer_to_log_in_than_a_request_may_take(tmp_path, se
 
 def test_a_missing_namespace_is_reported_with_the_command_that_creates_it(tmp_path, server):
     server.answers = [(404, {})]
-    with pytest.raises(interface.KubeNotFound, match="kubectl create namespace n"):
+    with pytest.raises(api_types.KubeNotFound, match="kubectl create namespace n"):
         state_secret(client(tmp_path, server)).put(None, {}, {})
 
 
 async def test_an_unreachable_server_is_reported_with_the_cause(tmp_path, server):
     other = encoded(trustme.CA().cert_pem)
-    with pytest.raises(interface.KubeUnreachable, match="certificate is not trusted"):
+    with pytest.raises(api_types.KubeUnreachable, match="certificate is not trusted"):
         await client(tmp_path, server, certificate_authority_data=other).get(POD, "n", "a")
     with socket.socket() as closed:
         closed.bind(("127.0.0.1", 0))
         api = KubeApi(find_access(saved(tmp_path, config(closed.getsockname()[1])), "", {}))
-        with pytest.raises(interface.KubeUnreachable, match=r"from here\.\nConnection refused"):
+        with pytest.raises(api_types.KubeUnreachable, match=r"from here\.\nConnection refused"):
             await api.get(POD, "n", "a")
 
 

@@ -6,7 +6,7 @@ from hypothesis import strategies as st
 
 from etcdpilot.libs.key_value import KeyValue
 from etcdpilot.libs.salvage.common_records import compare_records
-from etcdpilot.libs.snapshot.events import record_name, record_value
+from etcdpilot.libs.snapshot.event_records import record_name, record_value
 from etcdpilot.libs.snapshot.writer import write_snapshot
 
 

@@ -29,8 +29,13 @@ from etcdpilot.libs.envelope.sealed_streams import (
     unsealed,
 )
 from etcdpilot.libs.envelope.signatures import is_signed_by, new_signing_key, sign
-from etcdpilot.libs.snapshot.values import ENCRYPTED_FORMAT, Encryption, Manifest, Signature
-from etcdpilot.model.spec.backups import BackupKeys
+from etcdpilot.libs.snapshot.snapshot_values import (
+    ENCRYPTED_FORMAT,
+    Encryption,
+    Manifest,
+    Signature,
+)
+from etcdpilot.model.spec.backup_settings import BackupKeys
 from tests.unit.backups.sample_manifest import MANIFEST
 
 KEY = new_identity()

@@ -7,7 +7,7 @@ import pytest
 
 from etcdpilot.libs.snapshot import bbolt
 from etcdpilot.libs.snapshot.bbolt import BoltFile, Corrupt
-from etcdpilot.libs.snapshot.events import record_name
+from etcdpilot.libs.snapshot.event_records import record_name
 from etcdpilot.libs.snapshot.patches import patched
 from etcdpilot.libs.snapshot.writer import PageWriter
 

@@ -11,7 +11,7 @@ from etcdpilot.libs.identifiers import cluster_id
 from etcdpilot.libs.key_value import KeyValue
 from etcdpilot.libs.snapshot.bbolt import Corrupt
 from etcdpilot.libs.snapshot.cluster_identity import MOST_MEMBERS, is_of_cluster
-from etcdpilot.libs.snapshot.records import key_of, key_value, name_after, revision_of
+from etcdpilot.libs.snapshot.key_records import key_of, key_value, name_after, revision_of
 from etcdpilot.libs.snapshot.sizes import group_of
 from etcdpilot.libs.snapshot.table_values import (
     AlarmKind,

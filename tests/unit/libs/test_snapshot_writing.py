@@ -9,7 +9,7 @@ import pytest
 from etcdpilot.libs.key_value import KeyValue
 from etcdpilot.libs.snapshot.bbolt import BRANCH, PAGE, BoltFile
 from etcdpilot.libs.snapshot.continuation import write_raised
-from etcdpilot.libs.snapshot.events import record_name, record_value
+from etcdpilot.libs.snapshot.event_records import record_name, record_value
 from etcdpilot.libs.snapshot.mvcc import Revisions, live_keys, read_revisions
 from etcdpilot.libs.snapshot.verify import verify
 from etcdpilot.libs.snapshot.writer import CHILDREN, PAGE_SIZE, write_snapshot

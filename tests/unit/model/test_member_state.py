@@ -12,7 +12,7 @@ from etcdpilot.model.knowledge import Known, Unknown
 from etcdpilot.model.plans.plans import PlannedStep
 from etcdpilot.model.reports.evidence import MemberEvidence, MemberMetrics
 from etcdpilot.model.reports.handshakes import Handshake, HandshakeOutcome
-from etcdpilot.model.spec.cluster import ClientAccess, Roster, RosterEntry
+from etcdpilot.model.spec.cluster_spec import ClientAccess, Roster, RosterEntry
 from etcdpilot.model.spec.external_cluster import external_cluster
 from etcdpilot.model.state.member_state import DoesNotRead, Port, Signs, Standing, standings
 from etcdpilot.model.state.membership import Membership, MemberState, Quorum

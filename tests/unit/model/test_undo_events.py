@@ -5,8 +5,8 @@ from datetime import UTC, datetime, timedelta
 
 import pytest
 
-from etcdpilot.model.reports.kept_copies import SET_ASIDE, short_name
 from etcdpilot.model.reports.undo_events import EventKind, events_of
+from etcdpilot.model.reports.unused_data import SET_ASIDE, short_name
 from etcdpilot.model.reports.way_back import as_events
 from etcdpilot.model.state.restore_record import GivenUpCopy
 from tests.unit.data_copies import changed

@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 import base64
 
-from etcdpilot.kube.interface import KubeForbidden
+from etcdpilot.kube.api_types import KubeForbidden
 from etcdpilot.observing.pods.pod_settings import NamespaceValues, PodSettings
 from tests.unit.pod_evidence import pod
 

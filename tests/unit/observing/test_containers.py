@@ -27,8 +27,8 @@ from etcdpilot.observing.installed.own_machine import members_at, one_of_each_cl
 from etcdpilot.observing.probes.served_certificates import port_at
 from etcdpilot.observing.starts.container_endings import container_crash
 from etcdpilot.observing.starts.log_endings import log_report
-from etcdpilot.workflows.change.failed_starts import locate_member
-from etcdpilot.workflows.repair.foreign.containers import (
+from etcdpilot.workflows.change.member_locations import locate_member
+from etcdpilot.workflows.repair.foreign.container_repair import (
     ContainerVolume,
     volumes_of,
 )

@@ -5,7 +5,7 @@ import subprocess
 
 import pytest
 
-from etcdpilot.hosts.data_directory.data_files import KEEP_COPY
+from etcdpilot.hosts.data_directory.copy_scripts import KEEP_COPY
 from etcdpilot.hosts.foreign.this_machine import LocalMachine
 from etcdpilot.libs.varint import varint
 from etcdpilot.libs.wal.frames import ENTRY, SNAPSHOT

@@ -21,7 +21,7 @@ from etcdpilot.libs.salvage.database import SalvagedState
 from etcdpilot.libs.salvage.new_member import framed, member_json, message
 from etcdpilot.libs.salvage.other_buckets import set_progress
 from etcdpilot.libs.snapshot.bbolt import BoltFile
-from etcdpilot.libs.snapshot.events import record_name
+from etcdpilot.libs.snapshot.event_records import record_name
 from etcdpilot.libs.snapshot.mvcc import read_revisions
 from etcdpilot.libs.snapshot.samples import has_other_change
 from etcdpilot.libs.snapshot.table_values import StoredMember
@@ -29,9 +29,9 @@ from etcdpilot.libs.snapshot.writer import write_snapshot
 from etcdpilot.libs.wal.frames import CHECKSUM, ENTRY, METADATA, SNAPSHOT, STATE, intact_records
 from etcdpilot.libs.wal.summary import summary_of
 from etcdpilot.model.errors import SpecError
-from etcdpilot.model.reports.kept_copies import split_name
 from etcdpilot.model.reports.starts import MemberLocation
-from etcdpilot.model.spec.backups import BackupKeys
+from etcdpilot.model.reports.unused_data import split_name
+from etcdpilot.model.spec.backup_settings import BackupKeys
 from etcdpilot.model.state.installed import LogSource
 from etcdpilot.state.directory import StateFolder
 from etcdpilot.workflows.context.copy_sites import ON_VOLUME, CopySite

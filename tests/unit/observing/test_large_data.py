@@ -22,7 +22,7 @@ from etcdpilot.libs.salvage.places import find_places
 from etcdpilot.libs.salvage.revision_history import RecordHistory
 from etcdpilot.libs.snapshot import live_records
 from etcdpilot.libs.snapshot.bbolt import BoltFile
-from etcdpilot.libs.snapshot.events import record_name, record_value
+from etcdpilot.libs.snapshot.event_records import record_name, record_value
 from etcdpilot.libs.snapshot.mvcc import live_names, records
 from etcdpilot.libs.snapshot.samples import last_puts
 from etcdpilot.libs.snapshot.writer import write_snapshot

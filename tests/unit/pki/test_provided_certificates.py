@@ -14,8 +14,8 @@ from etcdpilot.console.changing.plan_output import built_text
 from etcdpilot.model.errors import SpecError
 from etcdpilot.model.knowledge import Absent
 from etcdpilot.model.spec.certificates import AuthoritySpec
-from etcdpilot.model.spec.cluster import CertificateFiles, ClusterSpec, TlsSpec
-from etcdpilot.model.spec.files import LeafCertificate, ProvidedFile
+from etcdpilot.model.spec.cluster_spec import CertificateFiles, ClusterSpec, TlsSpec
+from etcdpilot.model.spec.host_files import LeafCertificate, ProvidedFile
 from etcdpilot.model.spec.issuers import GivenFiles, GivenObservation, given_issuer
 from etcdpilot.model.state.observation import (
     DataObservation,
@@ -311,7 +311,7 @@ def test_a_wrong_clock_is_accepted_without_certificates():
         )
         for n in range(3)
     )
-    from etcdpilot.model.spec.cluster import TlsMode
+    from etcdpilot.model.spec.cluster_spec import TlsMode
 
     off = cluster(*plain, tls={"mode": TlsMode.OFF})
     hosts = [host(NOW - timedelta(days=3), "192.168.7.7") for _ in range(3)]

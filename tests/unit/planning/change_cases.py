@@ -13,7 +13,7 @@ from etcdpilot.model.errors import EtcdpilotError
 from etcdpilot.model.etcd.answers import MemberEntry
 from etcdpilot.model.etcd.versions import Version
 from etcdpilot.model.plans.plans import Plan
-from etcdpilot.model.spec.cluster import TlsMode
+from etcdpilot.model.spec.cluster_spec import TlsMode
 from etcdpilot.model.steps.steps import Step
 from etcdpilot.planning.commands.apply import plan as apply_plan
 from tests.support.doubles.simulated_cluster import SimulatedCluster

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from copy import replace
 
-from etcdpilot.clusterfile.chart_migration import moving_in_file
+from etcdpilot.clusterfile.file_for_chart import moving_in_file
 from etcdpilot.model.etcd.answers import MemberEntry
 from etcdpilot.model.etcd.versions import Version
 from etcdpilot.model.knowledge import Known
@@ -13,7 +13,7 @@ from etcdpilot.model.state.membership import Membership, MemberState
 from etcdpilot.model.state.observation import EtcdObservation, Observation
 from etcdpilot.model.state.old_chart import OldChart
 from etcdpilot.model.state.recorded_state import RecordedState
-from etcdpilot.planning.commands.chart_migration import move_in_plan
+from etcdpilot.planning.commands.chart_migration_plan import move_in_plan
 from etcdpilot.workflows.context.cluster_file import interpret
 from lab.hosts.installations import charts
 from tests.unit.clusters import planning_input

@@ -7,9 +7,9 @@ from copy import replace
 
 from etcdpilot.model.knowledge import Known, Unknown
 from etcdpilot.model.plans.plans import Plan
-from etcdpilot.model.spec.cluster import ClusterSpec, TlsMode
+from etcdpilot.model.spec.cluster_spec import ClusterSpec, TlsMode
 from etcdpilot.model.spec.consumers import ConsumerObservation, ConsumerSpec, Program
-from etcdpilot.model.spec.files import FileObservation
+from etcdpilot.model.spec.host_files import FileObservation
 from etcdpilot.model.spec.logins import HostKeys, Ssh
 from etcdpilot.planning.commands.apply import plan
 from tests.support.doubles.simulated_cluster import SimulatedCluster

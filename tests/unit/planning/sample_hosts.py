@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from etcdpilot.model.knowledge import Absent
-from etcdpilot.model.spec.files import FileObservation
+from etcdpilot.model.spec.host_files import FileObservation
 from etcdpilot.model.state.observation import (
     DataObservation,
     HostObservation,

@@ -10,7 +10,7 @@ from pathlib import Path
 import pytest
 
 from etcdpilot.clusterfile.written_settings import settings_of
-from etcdpilot.model.spec.cluster import FileText
+from etcdpilot.model.spec.cluster_spec import FileText
 from etcdpilot.model.state.generations import AppliedFile, Authorship, Generation
 from etcdpilot.planning.checks.outdated import (
     MOST_CHANGES,

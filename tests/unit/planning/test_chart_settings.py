@@ -7,8 +7,8 @@ from unittest.mock import AsyncMock
 
 import pytest
 
-from etcdpilot.applying import chart_migration
-from etcdpilot.kube.interface import KubeForbidden
+from etcdpilot.applying import chart_changes
+from etcdpilot.kube.api_types import KubeForbidden
 from etcdpilot.model.errors import HostFailed
 from etcdpilot.model.state.old_chart import KEEP_NAMES
 from etcdpilot.model.steps.adoption_steps import TryAlias
@@ -156,11 +156,11 @@ async def test_without_aliases_the_move_stops_until_the_names_are_given_up(
     tmp_path, monkeypatch, complaint
 ):
     kube, wanted = WithoutAliases(complaint), halfway(tmp_path).wanted
-    monkeypatch.setattr(chart_migration, "kube_of", lambda _: kube)
+    monkeypatch.setattr(chart_changes, "kube_of", lambda _: kube)
     hosts = SimpleNamespace(require_lock=AsyncMock())
     context = SimpleNamespace(wanted=wanted, clock=ManualClock(), show_wait=print, hosts=hosts)
     with pytest.raises(HostFailed) as failed:
-        await chart_migration.ChartChanges(context).carry_out(TryAlias("etcd"))
+        await chart_changes.ChartChanges(context).carry_out(TryAlias("etcd"))
     assert not kube.slices
 
     key, value = failed.value.advice.commands[0].words[-1].split("=")

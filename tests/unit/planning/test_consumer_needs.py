@@ -13,14 +13,14 @@ from etcdpilot.model.errors import Refused
 from etcdpilot.model.knowledge import Known
 from etcdpilot.model.plans.plans import Plan, PlanningInput
 from etcdpilot.model.spec.certificates import Purpose
-from etcdpilot.model.spec.cluster import ClusterSpec
+from etcdpilot.model.spec.cluster_spec import ClusterSpec
 from etcdpilot.model.spec.consumers import (
     RESTART_NEEDED,
     ConsumerObservation,
     ConsumerSpec,
     Program,
 )
-from etcdpilot.model.spec.files import FileObservation
+from etcdpilot.model.spec.host_files import FileObservation
 from etcdpilot.model.spec.issuers import GivenObservation, GivenPair, installed_issuer
 from etcdpilot.model.steps.consumer_steps import PauseFailover, ResumeFailover, UpdateConsumer
 from etcdpilot.model.steps.user_steps import EnableAuthentication

@@ -11,7 +11,7 @@ from etcdpilot.model.knowledge import Known, Unknown
 from etcdpilot.model.plans.plans import Plan
 from etcdpilot.model.spec.certificates import CertificateSpec
 from etcdpilot.model.spec.consumers import ConsumerObservation, ConsumerSpec
-from etcdpilot.model.spec.files import FileObservation
+from etcdpilot.model.spec.host_files import FileObservation
 from etcdpilot.model.steps.consumer_steps import PauseFailover, ResumeFailover, UpdateConsumer
 from etcdpilot.model.steps.member_steps import PromoteLearner, RemoveMember
 from etcdpilot.model.steps.steps import RestartMember, StopAndDisable

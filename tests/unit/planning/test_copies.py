@@ -29,8 +29,8 @@ from etcdpilot.model.steps.steps import (
     StopMembers,
 )
 from etcdpilot.observing.starts.data_damage import WalReading
-from etcdpilot.planning.checks import copies as checks
-from etcdpilot.planning.checks.copies import AffectedMembers
+from etcdpilot.planning.checks import copy_checks as checks
+from etcdpilot.planning.checks.copy_checks import AffectedMembers
 from tests.unit.data_copies import changed, copies_of, data_copy
 
 CONTAINS, DIFFERS, UNKNOWN = Relation

@@ -8,7 +8,7 @@ from etcdpilot.console.changing.plan_output import plan_text
 from etcdpilot.model.corrections import CorrectionFacts, MemberCorrection
 from etcdpilot.model.edits import CertificateEdit, EditTarget, Rejoin, ServiceEdit
 from etcdpilot.model.knowledge import Known
-from etcdpilot.model.spec.cluster import HostKind
+from etcdpilot.model.spec.cluster_spec import HostKind
 from etcdpilot.model.state.member_state import Standing
 from etcdpilot.model.state.membership import Quorum
 from etcdpilot.model.state.observation import Observation
@@ -19,9 +19,14 @@ from etcdpilot.model.steps.correction_steps import (
     RenewInPlace,
 )
 from etcdpilot.model.steps.member_steps import AddLearner, MoveLeader, PromoteLearner, RemoveMember
-from etcdpilot.planning.checks.copies import affected_members
+from etcdpilot.planning.checks.copy_checks import affected_members
 from etcdpilot.planning.checks.proof import ROOM_TO_START
-from etcdpilot.planning.commands.corrections import MAY_PAUSE, PAUSE, RESTART_LATER, correction_plan
+from etcdpilot.planning.commands.member_corrections import (
+    MAY_PAUSE,
+    PAUSE,
+    RESTART_LATER,
+    correction_plan,
+)
 from tests.unit.clusters import cluster
 from tests.unit.planning.checks.inputs import NAMES, A, B, C, codes, inputs, status
 from tests.unit.tables import cases

@@ -11,8 +11,8 @@ from typing import Any
 import pytest
 
 from etcdpilot.model.knowledge import Unknown
-from etcdpilot.model.spec.cluster import MemberSpec, TlsMode
-from etcdpilot.model.spec.files import Text
+from etcdpilot.model.spec.cluster_spec import MemberSpec, TlsMode
+from etcdpilot.model.spec.host_files import Text
 from etcdpilot.model.steps.certificate_steps import CreateAuthorities, IssueOperatorCertificate
 from etcdpilot.model.steps.member_steps import RemoveMember, UpdateMember
 from etcdpilot.model.steps.steps import RestartMember, Step, WriteFiles

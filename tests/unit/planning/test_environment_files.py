@@ -6,8 +6,8 @@ from __future__ import annotations
 from copy import replace
 
 from etcdpilot.clusterfile.load import load
-from etcdpilot.model.spec.cluster import ServiceStyle
-from etcdpilot.model.spec.files import FileObservation, Text
+from etcdpilot.model.spec.cluster_spec import ServiceStyle
+from etcdpilot.model.spec.host_files import FileObservation, Text
 from etcdpilot.planning.checks.file_differences import option_refusals
 from etcdpilot.rendering.unit import HEADER
 from tests.unit.clusters import SERVICE, cluster, member, observation, planning_input

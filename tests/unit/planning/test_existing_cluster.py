@@ -19,14 +19,14 @@ import pytest
 from hypothesis import HealthCheck, Phase, given, settings
 from hypothesis import strategies as st
 
-from etcdpilot.applying.data import move
+from etcdpilot.applying.data_renaming import move
 from etcdpilot.model.errors import HostFailed
 from etcdpilot.model.etcd.answers import Alarm, AlarmType
 from etcdpilot.model.etcd.versions import Version
 from etcdpilot.model.knowledge import Known
 from etcdpilot.model.member_refs import retired
 from etcdpilot.model.plans.events import Started
-from etcdpilot.model.spec.files import FileObservation
+from etcdpilot.model.spec.host_files import FileObservation
 from etcdpilot.model.state.membership import MemberState
 from etcdpilot.model.state.observation import DataObservation
 from etcdpilot.model.state.recorded_state import LastRun

@@ -10,7 +10,7 @@ from hypothesis import strategies as st
 
 from etcdpilot.libs.wal.summary import EntryMark
 from etcdpilot.model.reports.copies import Salvaged
-from etcdpilot.model.reports.given_up import as_sides
+from etcdpilot.model.reports.given_up_histories import as_sides
 from etcdpilot.model.reports.histories import histories_of
 from etcdpilot.model.reports.raft_logs import RaftLog, Relation
 from etcdpilot.model.state.restore_record import RestoreSource

@@ -15,7 +15,7 @@ from etcdpilot.model.etcd.answers import MemberEntry
 from etcdpilot.model.etcd.versions import Version
 from etcdpilot.model.knowledge import Absent, Known
 from etcdpilot.model.plans.plans import Plan
-from etcdpilot.model.spec.cluster import TlsMode
+from etcdpilot.model.spec.cluster_spec import TlsMode
 from etcdpilot.model.state.membership import MemberState
 from etcdpilot.model.state.observation import HostObservation, Marker, Observation
 from etcdpilot.model.state.recorded_state import LastRun

@@ -12,7 +12,7 @@ from hypothesis import HealthCheck, Phase, given, settings
 from hypothesis import strategies as st
 
 from etcdpilot.model.etcd.answers import MemberEntry
-from etcdpilot.model.spec.files import FileObservation, LeafCertificate, LeafKey
+from etcdpilot.model.spec.host_files import FileObservation, LeafCertificate, LeafKey
 from etcdpilot.model.spec.issuers import installed_issuer
 from etcdpilot.model.steps.steps import RestartMember, Step, WriteFiles
 from etcdpilot.planning.checks.lifetimes import expiry_refusals

@@ -12,7 +12,7 @@ from etcdpilot.clusterfile.load import load
 from etcdpilot.model.errors import Refused
 from etcdpilot.model.knowledge import Known, Unknown
 from etcdpilot.model.reports.dns_answers import NamesObservation, Otherwise, SrvTarget
-from etcdpilot.model.spec.cluster import ClusterSpec, Dns
+from etcdpilot.model.spec.cluster_spec import ClusterSpec, Dns
 from etcdpilot.model.spec.discovered_members import with_settled
 from etcdpilot.model.state.membership import Membership
 from etcdpilot.model.state.observation import EtcdObservation, HostObservation, Observation

@@ -13,20 +13,20 @@ from unittest.mock import AsyncMock
 
 import pytest
 
-from etcdpilot.applying.data import rename_data
+from etcdpilot.applying.data_renaming import rename_data
 from etcdpilot.console.changing.dialog import Terminal
 from etcdpilot.drivers.host_facts import installed_etcd
-from etcdpilot.hosts import local
+from etcdpilot.hosts import local_host
 from etcdpilot.model.errors import HostFailed
 from etcdpilot.model.knowledge import Absent, Known
 from etcdpilot.model.plans.plans import Plan
-from etcdpilot.model.spec.cluster import HostKind
+from etcdpilot.model.spec.cluster_spec import HostKind
 from etcdpilot.model.state.observation import DataObservation, InstalledEtcd, Observation, Process
 from etcdpilot.model.steps.steps import RenameData
 from etcdpilot.planning.commands.apply import plan
 from etcdpilot.planning.commands.restart_plans import restart_plan, stop_plan
 from etcdpilot.planning.converge.destroy_plan import destroy_plan
-from etcdpilot.platforms.registry import platform_of
+from etcdpilot.platforms.platform_registry import platform_of
 from etcdpilot.state.records import KEPT_DATA
 from tests.support.doubles.scenario import Scenario
 from tests.support.states import writing
@@ -259,8 +259,8 @@ def test_a_local_member_that_ends_by_itself_can_be_stopped(
 ):
     with subprocess.Popen(["true"]) as ended:
         pass
-    monkeypatch.setattr(local, "processes_of", lambda *_: [Process(ended.pid, "etcd", (), ())])
-    local.LocalHost("a", str(tmp_path), str(tmp_path / "data")).kill(signal.SIGTERM)
+    monkeypatch.setattr(local_host, "processes_of", lambda *_: [Process(ended.pid, "etcd", (), ())])
+    local_host.LocalHost("a", str(tmp_path), str(tmp_path / "data")).kill(signal.SIGTERM)
 
 
 def test_the_etcd_of_another_cluster_is_not_stopped():

@@ -13,8 +13,8 @@ from etcdpilot.model.knowledge import Unknown
 from etcdpilot.model.member_refs import retired
 from etcdpilot.model.plans.events import PlanBecameStale
 from etcdpilot.model.plans.plans import FileChange, Plan, PlannedStep, Refusal
-from etcdpilot.model.spec.cluster import HostKind
-from etcdpilot.model.spec.files import FileObservation, FileSpec, LeafKey, Text
+from etcdpilot.model.spec.cluster_spec import HostKind
+from etcdpilot.model.spec.host_files import FileObservation, FileSpec, LeafKey, Text
 from etcdpilot.model.state.membership import Membership, MemberState
 from etcdpilot.model.state.observation import DataObservation
 from etcdpilot.model.steps.member_steps import RemoveMember

@@ -14,7 +14,7 @@ from etcdpilot.model.etcd.answers import Alarm, AlarmType
 from etcdpilot.model.knowledge import Known, Unknown
 from etcdpilot.model.member_refs import retired
 from etcdpilot.model.plans.plans import Plan, Refusal
-from etcdpilot.model.spec.cluster import ClientAccess, Subject
+from etcdpilot.model.spec.cluster_spec import ClientAccess, Subject
 from etcdpilot.model.spec.external_cluster import external_cluster
 from etcdpilot.model.state.membership import Membership, MemberState
 from etcdpilot.model.state.observation import DataObservation, EtcdObservation, Process

@@ -8,7 +8,7 @@ from datetime import UTC, datetime, timedelta
 from hypothesis import given
 from hypothesis import strategies as some
 
-from etcdpilot.libs.snapshot.values import Manifest, RetentionPolicy
+from etcdpilot.libs.snapshot.snapshot_values import Manifest, RetentionPolicy
 from etcdpilot.planning.commands import kept_backups
 from tests.unit.backups.sample_manifest import MANIFEST
 

@@ -23,7 +23,13 @@ from etcdpilot.model.plans.saved_plans import (
     without_secrets,
 )
 from etcdpilot.model.spec.certificates import CertificateSpec
-from etcdpilot.model.spec.files import AuthorityBundle, FileSpec, LeafCertificate, LeafKey, Text
+from etcdpilot.model.spec.host_files import (
+    AuthorityBundle,
+    FileSpec,
+    LeafCertificate,
+    LeafKey,
+    Text,
+)
 from etcdpilot.model.spec.revocations import RevocationList, RevokedSerial
 from etcdpilot.model.state.membership import Membership, MemberState
 from etcdpilot.model.steps.certificate_steps import RevokeCertificates

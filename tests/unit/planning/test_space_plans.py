@@ -9,13 +9,13 @@ from unittest.mock import AsyncMock
 
 import pytest
 
-from etcdpilot.applying.space import quota_of
+from etcdpilot.applying.freeing_space import quota_of
 from etcdpilot.diagnosing.rules import diagnose
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.etcd.answers import Alarm, AlarmType, Header, MemberEntry, MemberStatus
 from etcdpilot.model.knowledge import Known, Unknown
 from etcdpilot.model.plans.plans import Plan
-from etcdpilot.model.spec.backups import interval_of
+from etcdpilot.model.spec.backup_settings import interval_of
 from etcdpilot.model.state.membership import Membership, MemberState
 from etcdpilot.model.state.observation import EtcdObservation, Observation
 from etcdpilot.model.steps.member_steps import MoveLeader
@@ -190,7 +190,9 @@ def test_the_quota_of_a_member_is_known_before_its_new_address_is_applied(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     """Until then, it answers at its earlier address. Without metrics, its options tell it."""
-    monkeypatch.setattr("etcdpilot.applying.space.quota_in_metrics", AsyncMock(return_value=0))
+    monkeypatch.setattr(
+        "etcdpilot.applying.freeing_space.quota_in_metrics", AsyncMock(return_value=0)
+    )
     before = member(0, options=(("quota-backend-bytes", "4096"),))
     wanted = cluster(before=(before,))
     assert asyncio.run(quota_of("etcd-0 (before)", status(0), wanted, None)) == 4096

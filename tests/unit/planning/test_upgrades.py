@@ -21,8 +21,8 @@ from etcdpilot.model.etcd.releases import RECOMMENDED
 from etcdpilot.model.etcd.versions import Version
 from etcdpilot.model.knowledge import Unknown
 from etcdpilot.model.member_refs import earlier
-from etcdpilot.model.spec.cluster import Automatic, Directory, TlsMode
-from etcdpilot.model.spec.files import Text
+from etcdpilot.model.spec.cluster_spec import Automatic, Directory, TlsMode
+from etcdpilot.model.spec.host_files import Text
 from etcdpilot.model.state.membership import Membership
 from etcdpilot.model.state.observation import EtcdObservation, Marker, Observation
 from etcdpilot.model.state.recorded_state import LastRun, RecordedState

@@ -10,14 +10,14 @@ from typing import Any
 
 import pytest
 
-from etcdpilot.applying import users
+from etcdpilot.applying import changing_users
 from etcdpilot.clusterfile.load import load
-from etcdpilot.etcd.errors import UnknownOutcome
+from etcdpilot.etcd.call_errors import UnknownOutcome
 from etcdpilot.model.errors import SpecError
 from etcdpilot.model.etcd.answers import Access
 from etcdpilot.model.etcd.versions import Version
 from etcdpilot.model.knowledge import Unknown
-from etcdpilot.model.spec.cluster import TlsMode
+from etcdpilot.model.spec.cluster_spec import TlsMode
 from etcdpilot.model.spec.consumers import ConsumerSpec, Program
 from etcdpilot.model.spec.logins import HostKeys, Ssh
 from etcdpilot.model.spec.users import AuthObservation, AuthSpec, Grant, Login, RoleSpec, UserSpec
@@ -307,12 +307,12 @@ def test_authentication_is_disabled_again_if_the_answer_to_enabling_it_is_lost(
         pass
 
     auth = Auth()
-    monkeypatch.setattr(users, "auth_of", lambda context: auth)
+    monkeypatch.setattr(changing_users, "auth_of", lambda context: auth)
     state, wanted = writing(tmp_path), SimpleNamespace(consumers=())
     context: Any = SimpleNamespace(reconnect=reconnect, state=state, wanted=wanted)
 
     async def enable() -> None:
-        await users.enable(EnableAuthentication(()), context)
+        await changing_users.enable(EnableAuthentication(()), context)
 
     with pytest.raises(UnknownOutcome):
         asyncio.run(enable())

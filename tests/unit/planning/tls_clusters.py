@@ -10,7 +10,7 @@ from copy import replace
 from etcdpilot.applying.engine import carry_out
 from etcdpilot.model.errors import ClusterFailed
 from etcdpilot.model.plans.plans import Plan
-from etcdpilot.model.spec.cluster import ClusterSpec
+from etcdpilot.model.spec.cluster_spec import ClusterSpec
 from tests.support.doubles.simulated_trust import SimulatedTlsCluster
 from tests.unit.clusters import cluster as a_cluster
 

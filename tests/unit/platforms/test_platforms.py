@@ -7,11 +7,11 @@ from copy import replace
 import pytest
 
 from etcdpilot.diagnosing.rules import diagnose
-from etcdpilot.drivers.registry import driver_of
+from etcdpilot.drivers.driver_registry import driver_of
 from etcdpilot.hosts.cluster_hosts import hosts_of
 from etcdpilot.model.errors import HostFailed
-from etcdpilot.model.spec.cluster import HostKind
-from etcdpilot.model.spec.pods import PodsSpec
+from etcdpilot.model.spec.cluster_spec import HostKind
+from etcdpilot.model.spec.pod_spec import PodsSpec
 from etcdpilot.model.steps.steps import (
     EnableServices,
     InstallBinaries,
@@ -20,7 +20,7 @@ from etcdpilot.model.steps.steps import (
 )
 from etcdpilot.planning.commands.apply import plan
 from etcdpilot.planning.commands.restart_plans import stop_plan
-from etcdpilot.platforms.registry import platform_of
+from etcdpilot.platforms.platform_registry import platform_of
 from etcdpilot.workflows.doctor.own_hosts import with_log
 from tests.support.doubles.scenario import Scenario
 from tests.unit import doctor_evidence

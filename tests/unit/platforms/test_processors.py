@@ -12,7 +12,7 @@ from etcdpilot.clusterfile.load import load
 from etcdpilot.hosts.scripts.programs import VERSION_OF
 from etcdpilot.model.errors import SpecError
 from etcdpilot.model.etcd.versions import Version
-from etcdpilot.model.spec.cluster import TlsMode
+from etcdpilot.model.spec.cluster_spec import TlsMode
 from etcdpilot.releases import automatic, local_binaries
 from etcdpilot.releases.timeouts import Patience
 from tests.support.doubles import simulated_host

@@ -12,6 +12,7 @@ import subprocess
 import sys
 import typing
 from collections import Counter
+from collections import Counter
 from pathlib import Path
 
 import click
@@ -41,6 +42,13 @@ def test_every_file_that_the_architecture_names_exists():
     assert len(named) > 20
     for path in named:
         assert (PACKAGE / path).exists() or (ROOT / path).exists(), path
+
+
+def test_no_two_files_share_a_name():
+    """Only commands do, whose files are found by their names."""
+    files = (path for path in PACKAGE.rglob("*.py") if not path.is_relative_to(PACKAGE / "cli"))
+    names = Counter(path.stem for path in files)
+    assert {name for name, count in names.items() if count > 1} == {"__init__", "command"}
 
 
 def test_the_code_of_the_worked_change_is_in_the_files_that_it_names():

@@ -13,9 +13,9 @@ import pytest
 from etcdpilot.clusterfile import checked_file_cache
 from etcdpilot.clusterfile.load import load
 from etcdpilot.model.json_values import from_json
-from etcdpilot.model.spec.files import FileObservation, FileSpec, LeafCertificate, Text
+from etcdpilot.model.spec.host_files import FileObservation, FileSpec, LeafCertificate, Text
 from etcdpilot.observing.starts.logged_causes import cause_in
-from etcdpilot.platforms.systemd import needs_restart
+from etcdpilot.platforms.systemd_platform import needs_restart
 from etcdpilot.releases import archives
 from etcdpilot.rendering import first_release
 from etcdpilot.rendering.guard import is_guard

@@ -8,8 +8,8 @@ from pathlib import Path
 
 import pytest
 
-from etcdpilot.backups.interface import SnapshotStore, StoreFailed, StoreMissing
 from etcdpilot.backups.state_labels import label_of
+from etcdpilot.backups.store_interface import SnapshotStore, StoreFailed, StoreMissing
 from etcdpilot.libs.snapshot.origins import StateLabel
 from etcdpilot.state.directory import StateFolder, state_root
 from etcdpilot.state.records import BACKUP_MARKS, COPIED_FOR, LAST_BACKUP, OPERATIONS, TIMER_RUNS

@@ -31,7 +31,7 @@ SENTENCES = re.compile(
 # Pieces of texts that look like such advice, by the reason why they are none.
 EXEMPT = {
     "It is about another program, or about other files": {
-        "applying/consumers.py": "systemctl stop",
+        "applying/consumer_updates.py": "systemctl stop",
         "cli/destroy.py": "mv",
         "diagnosing/client_side/client_path_rules.py": "on the primary first",
         "diagnosing/managers/kubeadm_nodes.py": "mv {} {}/",
@@ -54,15 +54,15 @@ EXEMPT = {
         "model/codes/diagnosis_codes.py": "`etcdpilot upgrade VERSION`",
         "model/next_step.py": "Remove the member",
         "model/steps/correction_steps.py": "correct and restart",
-        "planning/checks/copies.py": "Stop the old members",
+        "planning/checks/copy_checks.py": "Stop the old members",
         "workflows/repair/managed_moves.py": "Stop the old members",
-        "workflows/repair/foreign/services.py": "Stop the old members",
+        "workflows/repair/foreign/service_repair.py": "Stop the old members",
     },
     "It forbids or explains": {
         "backups/plain_snapshot.py": "an etcd that is running",
         "diagnosing/client_side/consumer_rules.py": "The kubelet would",
         "diagnosing/database/history_rules.py": "Do not start",
-        "model/plans/pod_claims.py": "does not stop",
+        "model/plans/deleted_claims.py": "does not stop",
     },
     "It stops the cluster from before a restore, whose quorum is the danger": {
         "diagnosing/database/returned_member_rules.py": "cannot log in",

@@ -17,7 +17,7 @@ from etcdpilot.model.etcd.releases import (
     warnings_when_building,
 )
 from etcdpilot.model.etcd.versions import Version
-from etcdpilot.model.spec.cluster import Archive, Directory
+from etcdpilot.model.spec.cluster_spec import Archive, Directory
 from etcdpilot.releases import archives, automatic, local_binaries, packages, timeouts
 from etcdpilot.releases.binaries import provide_now
 from etcdpilot.releases.binary_cache import place_of

@@ -13,12 +13,12 @@ from zipfile import ZipFile
 
 import pytest
 
-from etcdpilot.applying.versions import may_be_packaged
+from etcdpilot.applying.installing import may_be_packaged
 from etcdpilot.files.user_files import digest_of
 from etcdpilot.model.edits import BinaryEdit
 from etcdpilot.model.errors import HostFailed, SpecError
 from etcdpilot.model.etcd.versions import Version
-from etcdpilot.model.spec.cluster import Archive
+from etcdpilot.model.spec.cluster_spec import Archive
 from etcdpilot.releases import archives, automatic, downloads
 from etcdpilot.releases.binaries import replacement_for
 from etcdpilot.releases.local_binaries import HERE, PROGRAMS, LocalBinary, cached

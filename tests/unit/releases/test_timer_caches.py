@@ -6,9 +6,9 @@ import pytest
 from click.testing import CliRunner
 
 from etcdpilot.cli.main import main
-from etcdpilot.drivers.local import release_in
+from etcdpilot.drivers.local_driver import release_in
 from etcdpilot.files import permissions
-from etcdpilot.hosts.local import LocalHost
+from etcdpilot.hosts.local_host import LocalHost
 from etcdpilot.model.errors import Refused, SpecError
 from etcdpilot.releases.local_binaries import HERE, cache_root, cached
 from etcdpilot.rendering.schedule import Job, service_text

@@ -10,8 +10,14 @@ from etcdpilot.model.spec.certificates import (
     CertificateSpec,
     Purpose,
 )
-from etcdpilot.model.spec.cluster import CertificateFiles, ClusterSpec, Profile, Subject, TlsMode
-from etcdpilot.model.spec.files import AuthorityBundle, FileSpec, LeafCertificate, LeafKey
+from etcdpilot.model.spec.cluster_spec import (
+    CertificateFiles,
+    ClusterSpec,
+    Profile,
+    Subject,
+    TlsMode,
+)
+from etcdpilot.model.spec.host_files import AuthorityBundle, FileSpec, LeafCertificate, LeafKey
 from etcdpilot.rendering.certificate_files import certificate_files
 from tests.unit.clusters import cluster, member
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from etcdpilot.model.etcd.versions import Version
-from etcdpilot.model.spec.cluster import (
+from etcdpilot.model.spec.cluster_spec import (
     Discovery,
     Dns,
     HostKind,
@@ -15,7 +15,7 @@ from etcdpilot.model.spec.cluster import (
     TlsMode,
 )
 from etcdpilot.model.state.observation import Process
-from etcdpilot.platforms.registry import platform_of
+from etcdpilot.platforms.platform_registry import platform_of
 from etcdpilot.rendering.options import flag, member_options, split, variable
 from etcdpilot.rendering.process_options import options_that_differ, running_options
 from tests.unit.clusters import cluster, initial, member

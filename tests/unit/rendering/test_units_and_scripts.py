@@ -11,8 +11,8 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from etcdpilot.model.spec.cluster import HostKind, ServiceStyle
-from etcdpilot.model.spec.files import Text
+from etcdpilot.model.spec.cluster_spec import HostKind, ServiceStyle
+from etcdpilot.model.spec.host_files import Text
 from etcdpilot.model.state.observation import Marker
 from etcdpilot.platforms.member_files import member_files
 from etcdpilot.rendering.local_script import local_script

@@ -15,8 +15,8 @@ import pytest
 
 from etcdpilot.cli.main import main
 from etcdpilot.model.state.membership import Membership, MemberState
-from etcdpilot.model.state.operations import OpenOperation, OperationKind
 from etcdpilot.model.state.rotation import Rotation, RotationPhase
+from etcdpilot.model.state.unfinished_operations import OpenOperation, OperationKind
 from etcdpilot.planning.commands.open_operations import (
     TABLE,
     Admission,
@@ -30,7 +30,7 @@ from etcdpilot.state.lock import locked
 from etcdpilot.state.records import IDENTITY, Identity
 from etcdpilot.state.restores import begun, last_restore, note_restore
 from etcdpilot.state.rotation_authorities import ended_rotation, note_rotation
-from etcdpilot.workflows.change.open_operations import binding_operations
+from etcdpilot.workflows.change.operation_guard import binding_operations
 from tests.support.commands_by_effect import CHANGE_NO_RECORD, LOOKING
 from tests.support.states import RecordsInMemory
 

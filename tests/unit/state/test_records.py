@@ -13,7 +13,7 @@ import pytest
 import etcdpilot
 from etcdpilot.model.errors import Busy, SpecError
 from etcdpilot.model.spec.users import Login, UserSpec
-from etcdpilot.model.state.operations import OpenOperation, OperationKind
+from etcdpilot.model.state.unfinished_operations import OpenOperation, OperationKind
 from etcdpilot.state import records
 from etcdpilot.state.consumer_records import note_paused, paused_programs
 from etcdpilot.state.directory import KeptPair, StateFolder

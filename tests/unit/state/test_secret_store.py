@@ -15,7 +15,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from etcdpilot.kube.interface import LEASE, SECRET
+from etcdpilot.kube.api_types import LEASE, SECRET
 from etcdpilot.model.advice import Command
 from etcdpilot.model.errors import Busy, HostFailed, LockLost, SpecError
 from etcdpilot.model.state.locks import Progress

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from etcdpilot.libs.snapshot.values import KeysHash
+from etcdpilot.libs.snapshot.snapshot_values import KeysHash
 from etcdpilot.model.state.restore_record import Restore, RestoreSource, identity_of
 from tests.support.doubles.simulated_cluster import SimulatedCluster
 

@@ -26,7 +26,7 @@ from etcdpilot.model.etcd.versions import Version
 from etcdpilot.model.knowledge import Absent, Known, Unknown
 from etcdpilot.model.plans.plans import Plan, PlanningInput
 from etcdpilot.model.spec.certificates import AuthoritySpec, CertificateSpec
-from etcdpilot.model.spec.cluster import Adopted, ClusterSpec
+from etcdpilot.model.spec.cluster_spec import Adopted, ClusterSpec
 from etcdpilot.model.spec.issuers import installed_issuer
 from etcdpilot.model.spec.logins import HostArgument
 from etcdpilot.model.state.adoptable import AdoptedCluster

@@ -22,11 +22,11 @@ from etcdpilot.backups.verification import backup_named
 from etcdpilot.cli.main import main
 from etcdpilot.console.findings.status_output import backups_text
 from etcdpilot.hosts.scripts.timer_snapshots import Listed
-from etcdpilot.libs.snapshot.values import RetentionPolicy
+from etcdpilot.libs.snapshot.snapshot_values import RetentionPolicy
 from etcdpilot.model.errors import Busy, HostFailed, SpecError
 from etcdpilot.model.etcd.v2_api import V2Store
 from etcdpilot.model.knowledge import Unknown
-from etcdpilot.model.spec.backups import BackupSpec, LastBackup, OnMembers
+from etcdpilot.model.spec.backup_settings import BackupSpec, LastBackup, OnMembers
 from etcdpilot.model.spec.users import AuthSpec
 from etcdpilot.model.state.membership import Membership
 from etcdpilot.model.state.observation import EtcdObservation, Observation
@@ -51,7 +51,7 @@ from etcdpilot.state.schedules import (
 from etcdpilot.workflows.backup.backup_schedule import collect, edit_file, set_schedule
 from etcdpilot.workflows.backup.prune import Pruned
 from etcdpilot.workflows.backup.store_checks import StoreCheck
-from etcdpilot.workflows.change.answers import known_backups
+from etcdpilot.workflows.change.first_answers import known_backups
 from etcdpilot.workflows.timers import systemd_timer
 from etcdpilot.workflows.upkeep import maintenance_run
 from tests.support.doubles.simulated_cluster import SimulatedCluster

@@ -8,7 +8,7 @@ import pytest
 from etcdpilot.backups.catalogue import StoredBackups
 from etcdpilot.backups.lineage import Attribution, Lineage
 from etcdpilot.libs.snapshot.origins import TimelineEnd
-from etcdpilot.model.reports.maintenance import AcceptedWarning
+from etcdpilot.model.reports.upkeep_tasks import AcceptedWarning
 from etcdpilot.state.directory import StateFolder
 from etcdpilot.state.last_backup import MOST_DAMAGED, note_damage
 from etcdpilot.state.records import DAMAGED_COPIES, FORMER, Former

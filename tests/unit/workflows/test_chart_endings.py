@@ -11,13 +11,13 @@ from etcdpilot.drivers.chart_pods import ChartPods
 from etcdpilot.etcd.cluster_connection import ClientConfig
 from etcdpilot.model.errors import HostFailed, Refused
 from etcdpilot.model.next_step import REPAIR, ManualTask, Repair
-from etcdpilot.model.reports.pods import PodCondition
+from etcdpilot.model.reports.pod_conditions import PodCondition
 from etcdpilot.model.reports.starts import DataReport
 from etcdpilot.observing.pods.pod_groups import PodGroup
 from etcdpilot.workflows.context.cluster import Cluster
-from etcdpilot.workflows.repair.foreign.chart_pods import ChartMembers
-from etcdpilot.workflows.repair.foreign.pods import PodVolume
-from etcdpilot.workflows.repair.interface import Attempts, RepairRun
+from etcdpilot.workflows.repair.foreign.chart_repair import ChartMembers
+from etcdpilot.workflows.repair.foreign.pod_volume_repair import PodVolume
+from etcdpilot.workflows.repair.repair_interface import Attempts, RepairRun
 from tests.unit.pod_evidence import (
     CRASHED,
     KUBECTL,

@@ -6,10 +6,10 @@ from unittest.mock import AsyncMock, Mock
 import pytest
 
 from etcdpilot.drivers.chart_pods import ChartPods
-from etcdpilot.kube.interface import ExecOutcome
+from etcdpilot.kube.api_types import ExecOutcome
 from etcdpilot.model.errors import HostFailed
-from etcdpilot.model.spec.pods import CONTAINER
-from etcdpilot.workflows.repair.foreign.pods import ChartRepair
+from etcdpilot.model.spec.pod_spec import CONTAINER
+from etcdpilot.workflows.repair.foreign.pod_volume_repair import ChartRepair
 from tests.unit.pod_evidence import KUBECTL
 from tests.unit.workflows.repair.runs import unattended
 

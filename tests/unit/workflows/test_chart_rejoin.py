@@ -15,7 +15,7 @@ import pytest
 
 from etcdpilot.applying.volume_rejoin import VolumeRejoin
 from etcdpilot.console.repair.repair_summary import report_text
-from etcdpilot.etcd.errors import NotYet
+from etcdpilot.etcd.call_errors import NotYet
 from etcdpilot.hosts.data_directory.member_data import LOOK, MemberData
 from etcdpilot.model.errors import StalePlanError
 from etcdpilot.model.etcd.answers import MemberEntry
@@ -24,7 +24,7 @@ from etcdpilot.model.state.membership import Membership, MemberState
 from etcdpilot.model.steps.member_steps import AddEmptyMember, EmptyVolume
 from etcdpilot.planning.converge.rejoin import rejoin_steps
 from etcdpilot.planning.repair.volumes import VolumeJoiner
-from etcdpilot.workflows.repair.foreign.pods import PodVolume
+from etcdpilot.workflows.repair.foreign.pod_volume_repair import PodVolume
 from etcdpilot.workflows.repair.report import RepairReport
 
 URLS = ("http://m:2380",)

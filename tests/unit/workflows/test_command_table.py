@@ -24,7 +24,7 @@ from etcdpilot.features.dashboard.actions import DashboardAction, change_for
 from etcdpilot.model.advice import Command
 from etcdpilot.model.errors import Refused, SpecError
 from etcdpilot.model.next_step import RESTORES, Deed, RepairRequest
-from etcdpilot.model.spec.cluster import ClientAccess
+from etcdpilot.model.spec.cluster_spec import ClientAccess
 from etcdpilot.model.state.rotation import Rotation, RotationPhase
 from etcdpilot.planning.commands import open_operations
 from etcdpilot.state.records import IDENTITY, Identity

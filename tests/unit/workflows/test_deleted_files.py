@@ -9,7 +9,7 @@ from unittest.mock import AsyncMock, Mock
 
 import pytest
 
-from etcdpilot.applying.restore_steps import keep_deleted_files
+from etcdpilot.applying.cluster_switch import keep_deleted_files
 from etcdpilot.hosts.data_directory.deleted_files import keep_open_files
 from etcdpilot.hosts.data_directory.member_data import MemberData
 from etcdpilot.hosts.foreign.this_machine import LocalMachine
@@ -24,9 +24,9 @@ from etcdpilot.model.steps.restore_steps import KeepDeletedFiles
 from etcdpilot.observing.clock import SystemClock
 from etcdpilot.planning.repair.faults import INTERRUPTED
 from etcdpilot.workflows.change.machine_locks import volumes_locked
-from etcdpilot.workflows.repair.rebuild import files
-from etcdpilot.workflows.repair.rebuild.in_place import rebuild_in_place
+from etcdpilot.workflows.repair.rebuild import rebuild_files
 from etcdpilot.workflows.repair.rebuild.preparation import Preparation
+from etcdpilot.workflows.repair.rebuild.rebuild_loop import rebuild_in_place
 from etcdpilot.workflows.repair.rebuild.site import CONTAINERS, RebuildSite
 from etcdpilot.workflows.repair.report import RepairReport
 from tests.unit.workflows.repair.runs import unattended
@@ -101,7 +101,7 @@ async def test_the_report_of_a_repair_leads_to_the_copy(holder, tmp_path, inside
 
 
 async def test_a_rebuild_in_place_copies_them_before_the_stop(holder, tmp_path, monkeypatch):
-    monkeypatch.setattr(files, "holder_at", AsyncMock(return_value=holder.pid))
+    monkeypatch.setattr(rebuild_files, "holder_at", AsyncMock(return_value=holder.pid))
     place = MemberLocation("a", {}, f"{tmp_path}/data", LogSource(container=("docker", "a")))
     site = RebuildSite(
         {"a": MemberData(LocalMachine().run, place)}, Mock(), CONTAINERS, AsyncMock()
@@ -109,7 +109,7 @@ async def test_a_rebuild_in_place_copies_them_before_the_stop(holder, tmp_path, 
     site.supervisor.stop = AsyncMock(side_effect=lambda _: holder.kill())
     choice = Mock(**{"new.peer_urls": {"a": ()}, "survivors.members": NO_COPIES})
     monkeypatch.setattr(Preparation, "choose", AsyncMock(return_value=choice))
-    monkeypatch.setattr(files, "stage", AsyncMock(side_effect=EOFError))
+    monkeypatch.setattr(rebuild_files, "stage", AsyncMock(side_effect=EOFError))
     run = unattended()
 
     with volumes_locked(site.members, tmp_path / "state") as state, pytest.raises(EOFError):

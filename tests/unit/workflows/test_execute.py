@@ -34,9 +34,9 @@ from etcdpilot.model.plans.plans import Plan, PlanningInput, Refusal
 from etcdpilot.model.reports.status import Status
 from etcdpilot.model.state.membership import Membership
 from etcdpilot.model.state.observation import EtcdObservation, Marker, Observation
-from etcdpilot.model.state.operations import OpenOperation, OperationKind
 from etcdpilot.model.state.recorded_state import RecordedState
 from etcdpilot.model.state.restore_record import token_hash
+from etcdpilot.model.state.unfinished_operations import OpenOperation, OperationKind
 from etcdpilot.planning.checks.ownership_checks import is_a_strangers
 from etcdpilot.releases.local_binaries import HERE
 from etcdpilot.state.directory import StateFolder
@@ -44,9 +44,9 @@ from etcdpilot.state.records import ADDRESSES, IDENTITY, Identity
 from etcdpilot.state.restores import note_former
 from etcdpilot.workflows.change import operations
 from etcdpilot.workflows.change import planning_input as looking
+from etcdpilot.workflows.change.change_interface import Change, ChangeOutcome, CurrentFile, Goal
 from etcdpilot.workflows.change.execute import execute
 from etcdpilot.workflows.change.final_checks import require_complete
-from etcdpilot.workflows.change.interface import Change, ChangeOutcome, CurrentFile, Goal
 from etcdpilot.workflows.context import cluster_context, cluster_file
 from etcdpilot.workflows.context.cluster import Cluster
 from etcdpilot.workflows.context.cluster_context import ClusterContext

@@ -10,12 +10,12 @@ from click.testing import CliRunner
 
 from etcdpilot.cli.main import main
 from etcdpilot.clusterfile.load import load
-from etcdpilot.console.selecting.endpoints import ClusterOptions, choose_cluster
+from etcdpilot.console.selecting.endpoint_selection import ClusterOptions, choose_cluster
+from etcdpilot.etcd.call_errors import Failure, TlsProblem, Unavailable
 from etcdpilot.etcd.endpoints import Endpoint
-from etcdpilot.etcd.errors import Failure, TlsProblem, Unavailable
 from etcdpilot.model.errors import Refused, SpecError
 from etcdpilot.model.etcd.answers import MemberEntry
-from etcdpilot.model.spec.cluster import ClientAccess
+from etcdpilot.model.spec.cluster_spec import ClientAccess
 from etcdpilot.model.unreachable import NoAnswer
 from etcdpilot.observing.members.external_endpoints import endpoints_of, names_of
 from etcdpilot.workflows.context.external import option_for

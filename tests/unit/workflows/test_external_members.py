@@ -15,7 +15,7 @@ from etcdpilot.model.errors import HostFailed, Refused, SpecError
 from etcdpilot.model.etcd.answers import Header, MemberEntry, MemberStatus
 from etcdpilot.model.knowledge import Known, Unknown
 from etcdpilot.model.plans.plans import PlanningInput
-from etcdpilot.model.spec.cluster import ClientAccess, RosterEntry
+from etcdpilot.model.spec.cluster_spec import ClientAccess, RosterEntry
 from etcdpilot.model.spec.embedded_etcd import K0s, K3s, Rancher, Rke2
 from etcdpilot.model.spec.external_cluster import external_cluster
 from etcdpilot.model.spec.managers import Kubeadm, Manager

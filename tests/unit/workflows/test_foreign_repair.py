@@ -19,8 +19,8 @@ from etcdpilot.state.lease import ClusterLease
 from etcdpilot.workflows.context.cluster import Cluster
 from etcdpilot.workflows.repair.foreign.foreign_certificates import renewal_of, unusable_leaves
 from etcdpilot.workflows.repair.foreign.foreign_members import ForeignMembers
-from etcdpilot.workflows.repair.interface import Attempts
 from etcdpilot.workflows.repair.loop import RepairLoop
+from etcdpilot.workflows.repair.repair_interface import Attempts
 from lab.generators.broken.certificates import CA, FORMER_CA, ca_pem, key_pem, leaf_pem
 from tests.support.redating import redated
 from tests.unit.data_copies import data_copy

@@ -5,7 +5,7 @@ from contextlib import nullcontext
 
 from etcdpilot.backups.plain_snapshot import BackupInput
 from etcdpilot.libs.key_value import KeyValue
-from etcdpilot.libs.snapshot.events import record_name, record_value
+from etcdpilot.libs.snapshot.event_records import record_name, record_value
 from etcdpilot.libs.snapshot.writer import write_snapshot
 from etcdpilot.model.knowledge import Unknown
 from etcdpilot.workflows.context.inventory import Inventory

@@ -8,10 +8,10 @@ import pytest
 from etcdpilot.libs.key_value import KeyValue
 from etcdpilot.libs.snapshot import key_table
 from etcdpilot.libs.snapshot.bbolt import BoltFile
-from etcdpilot.libs.snapshot.events import record_name, record_value
+from etcdpilot.libs.snapshot.event_records import record_name, record_value
 from etcdpilot.libs.snapshot.snapshot_diff import differences
 from etcdpilot.libs.snapshot.writer import write_snapshot
-from etcdpilot.observing.keys.key_counts import ExtraTime, count_differences
+from etcdpilot.observing.keys.prefix_comparison import ExtraTime, count_differences
 from etcdpilot.workflows.keys.backup_keys import decoded_pages, sorted_keys
 
 

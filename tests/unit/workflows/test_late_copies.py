@@ -7,7 +7,7 @@ from types import SimpleNamespace
 import pytest
 
 from etcdpilot.backups.store_check import CheckedCopy
-from etcdpilot.libs.snapshot.values import Fault, FaultKind, Verdict
+from etcdpilot.libs.snapshot.snapshot_values import Fault, FaultKind, Verdict
 from etcdpilot.workflows.backup import store_checks
 
 SOUND = CheckedCopy("base", Verdict(()))

@@ -21,9 +21,9 @@ from etcdpilot.model.json_values import from_json, to_json
 from etcdpilot.model.member_refs import retired
 from etcdpilot.model.plans.plans import Plan, Refusal
 from etcdpilot.model.reports.health_answers import Proof, ProofOf
-from etcdpilot.model.reports.maintenance import Outcome, Task, TaskResult, Trouble, UpkeepRecord
-from etcdpilot.model.spec.backups import BackupSpec
-from etcdpilot.model.spec.cluster import HostKind
+from etcdpilot.model.reports.upkeep_tasks import Outcome, Task, TaskResult, Trouble, UpkeepRecord
+from etcdpilot.model.spec.backup_settings import BackupSpec
+from etcdpilot.model.spec.cluster_spec import HostKind
 from etcdpilot.model.spec.upkeep_policy import (
     Action,
     AutomaticChange,
@@ -58,7 +58,7 @@ from etcdpilot.state.directory import StateFolder
 from etcdpilot.state.records import IDENTITY, Identity
 from etcdpilot.state.upkeep_notes import TASKS, only_run
 from etcdpilot.workflows.change import operations
-from etcdpilot.workflows.change.interface import CurrentFile
+from etcdpilot.workflows.change.change_interface import CurrentFile
 from etcdpilot.workflows.context.cluster import Cluster
 from etcdpilot.workflows.members.cluster_removal import archive
 from etcdpilot.workflows.plan_files import applying_proposal

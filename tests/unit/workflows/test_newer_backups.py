@@ -6,7 +6,7 @@ from types import SimpleNamespace
 import pytest
 
 from etcdpilot.model.losses import CopyOrigin, ListedCopy, LossReport
-from etcdpilot.workflows.backup.losses import with_newer_backups
+from etcdpilot.workflows.backup.restore_losses import with_newer_backups
 from etcdpilot.workflows.context.stored_copies import RECORDED
 
 NOW, HOUR = datetime(2030, 1, 7, tzinfo=UTC), timedelta(hours=1)

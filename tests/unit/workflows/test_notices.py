@@ -16,7 +16,7 @@ import pytest
 
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import Refused, SpecError
-from etcdpilot.model.reports.maintenance import (
+from etcdpilot.model.reports.upkeep_tasks import (
     Outcome,
     ProblemList,
     Task,

@@ -7,7 +7,7 @@ from datetime import UTC, datetime, timedelta
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.findings import Finding, Severity
 from etcdpilot.model.json_values import from_json, to_json
-from etcdpilot.model.reports.maintenance import (
+from etcdpilot.model.reports.upkeep_tasks import (
     NOTHING_CHECKED,
     AcceptedWarning,
     Outcome,

@@ -2,7 +2,7 @@
 
 from unittest.mock import Mock
 
-from etcdpilot.model.spec.cluster import ClientAccess, RosterEntry
+from etcdpilot.model.spec.cluster_spec import ClientAccess, RosterEntry
 from etcdpilot.model.spec.external_cluster import external_cluster
 from etcdpilot.workflows.change.planning_input import expecting_http
 

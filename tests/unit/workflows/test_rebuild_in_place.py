@@ -17,7 +17,7 @@ from etcdpilot.model.state.installed import LogSource
 from etcdpilot.model.state.rebuild_record import WrittenCluster
 from etcdpilot.model.steps.steps import RestartMember
 from etcdpilot.workflows.change.machine_locks import volumes_locked
-from etcdpilot.workflows.repair.rebuild.new_cluster import entry_of
+from etcdpilot.workflows.repair.rebuild.rebuilt_cluster import entry_of
 from etcdpilot.workflows.repair.report import RepairReport
 from tests.unit.doctor_evidence import CLUSTER_ID, cluster_evidence, dead
 

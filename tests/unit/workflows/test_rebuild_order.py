@@ -12,13 +12,13 @@ from unittest.mock import AsyncMock, Mock
 
 import pytest
 
-from etcdpilot.hosts.data_directory.disk_room import MEASURE
+from etcdpilot.hosts.data_directory.disk_usage import MEASURE
 from etcdpilot.hosts.data_directory.member_data import BLOCKER, LOOK, MemberData
 from etcdpilot.hosts.scripts import file_stamps
 from etcdpilot.libs.identifiers import as_hex, cluster_id
 from etcdpilot.libs.salvage.new_member import raft_files
 from etcdpilot.libs.snapshot.bbolt import BoltFile, Corrupt
-from etcdpilot.libs.snapshot.events import record_name
+from etcdpilot.libs.snapshot.event_records import record_name
 from etcdpilot.libs.snapshot.tables import read_tables
 from etcdpilot.libs.snapshot.writer import write_snapshot
 from etcdpilot.model.advice import Remedy
@@ -33,10 +33,10 @@ from etcdpilot.model.steps.restore_steps import BlockStarts
 from etcdpilot.planning.commands.rebuild import unfinished_stamp
 from etcdpilot.planning.repair.faults import INTERRUPTED
 from etcdpilot.workflows.change.machine_locks import volumes_locked
-from etcdpilot.workflows.repair.rebuild import files
-from etcdpilot.workflows.repair.rebuild.files import Disks, NewCluster
-from etcdpilot.workflows.repair.rebuild.in_place import rebuild_in_place
+from etcdpilot.workflows.repair.rebuild import rebuild_files
 from etcdpilot.workflows.repair.rebuild.preparation import Choice, Preparation
+from etcdpilot.workflows.repair.rebuild.rebuild_files import Disks, NewCluster
+from etcdpilot.workflows.repair.rebuild.rebuild_loop import rebuild_in_place
 from etcdpilot.workflows.repair.rebuild.site import CHART, CONTAINERS, RebuildSite
 from tests.unit.workflows.repair.runs import unattended
 
@@ -181,7 +181,7 @@ class Site:
 def site(tmp_path, monkeypatch):
     site = Site(tmp_path)
     monkeypatch.setattr(file_stamps, "QUIET_SECONDS", -1)
-    monkeypatch.setattr(files, "write_raised_snapshot", site.write_database)
+    monkeypatch.setattr(rebuild_files, "write_raised_snapshot", site.write_database)
     monkeypatch.setattr(Preparation, "choose", lambda _: site.choose())
     return site
 
@@ -296,7 +296,7 @@ async def test_members_with_new_data_are_neither_stopped_nor_swapped_again(site)
 
 async def test_staged_files_alone_are_no_unfinished_rebuild(site):
     await site.kill_repair(6, "writing")
-    assert unfinished_stamp(await files.look(site.site().members)) == ""
+    assert unfinished_stamp(await rebuild_files.look(site.site().members)) == ""
 
 
 async def test_without_room_no_member_stops(site):

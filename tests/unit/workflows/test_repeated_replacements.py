@@ -15,7 +15,7 @@ from etcdpilot.planning.commands.up_plan import is_housekeeping
 from etcdpilot.planning.converge.membership_refusals import REDUCED_REDUNDANCY
 from etcdpilot.planning.repair.policy import other_changes
 from etcdpilot.state.records import MACHINES
-from etcdpilot.workflows.change.interface import CurrentFile
+from etcdpilot.workflows.change.change_interface import CurrentFile
 from etcdpilot.workflows.context import cluster_file
 from etcdpilot.workflows.context.cluster_context import ClusterContext
 from etcdpilot.workflows.context.machines import document_of, former_machines, left_machines

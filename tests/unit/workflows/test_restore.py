@@ -16,15 +16,15 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from etcdpilot.applying.engine import carry_out
-from etcdpilot.backups.interface import StoreFailed
 from etcdpilot.backups.keyring import Keyring
+from etcdpilot.backups.store_interface import StoreFailed
 from etcdpilot.cli.backup.drill import record_success
 from etcdpilot.diagnosing.database.returned_member_rules import returned_members
 from etcdpilot.etcd import etcd_pb2 as pb
 from etcdpilot.etcd.api.range_pages import Ranges
 from etcdpilot.libs.etcd_messages import MESSAGES
 from etcdpilot.libs.key_value import KeyValue
-from etcdpilot.libs.snapshot.events import record_name, record_value
+from etcdpilot.libs.snapshot.event_records import record_name, record_value
 from etcdpilot.libs.snapshot.writer import write_snapshot
 from etcdpilot.model.errors import ClusterFailed
 from etcdpilot.model.etcd.versions import Version
@@ -34,11 +34,11 @@ from etcdpilot.model.plans.plans import Plan
 from etcdpilot.model.reports.clearance import Clearance
 from etcdpilot.model.reports.copies import Salvaged
 from etcdpilot.model.reports.evidence import NOT_ASKED, ClusterEvidence
-from etcdpilot.model.reports.survivors import (
+from etcdpilot.model.reports.salvaged_copies import (
     losses,
     may_be_base,
 )
-from etcdpilot.model.spec.cluster import ClusterSpec
+from etcdpilot.model.spec.cluster_spec import ClusterSpec
 from etcdpilot.model.staged_data import NewMemberData
 from etcdpilot.model.state.membership import MemberState
 from etcdpilot.model.state.observation import ReturnedMember
@@ -64,12 +64,12 @@ from etcdpilot.state.restores import note_restore, recovery_folder
 from etcdpilot.workflows.backup import restore_plans
 from etcdpilot.workflows.backup.member_salvage import MemberSalvage, SalvageTerms
 from etcdpilot.workflows.backup.recovery import QuorumRecovery
-from etcdpilot.workflows.backup.restore import SnapshotRestore
 from etcdpilot.workflows.backup.restore_plans import (
     RestoreOptions,
     settle,
     with_interrupted_options,
 )
+from etcdpilot.workflows.backup.snapshot_restore import SnapshotRestore
 from etcdpilot.workflows.backup.survivors import (
     SalvageRequest,
     discard_copies,

@@ -5,7 +5,7 @@ from unittest.mock import AsyncMock
 
 import pytest
 
-from etcdpilot.hosts.data_directory.disk_room import disk_use
+from etcdpilot.hosts.data_directory.disk_usage import disk_use
 from etcdpilot.hosts.foreign.this_machine import LocalMachine
 from etcdpilot.model.errors import HostFailed
 from etcdpilot.model.key_counts import KeyCounts, PrefixCount

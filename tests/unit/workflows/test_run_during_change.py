@@ -9,11 +9,11 @@ from click.testing import CliRunner
 from etcdpilot.cli.main import main
 from etcdpilot.diagnosing.rules import diagnosis_of
 from etcdpilot.diagnosing.summary.upkeep_result import doctor_result
-from etcdpilot.model.reports.maintenance import UpkeepRecord
+from etcdpilot.model.reports.upkeep_tasks import UpkeepRecord
 from etcdpilot.model.state.locks import RunningChange
 from etcdpilot.state.directory import StateFolder
 from etcdpilot.state.upkeep_notes import TASKS
-from etcdpilot.workflows.repair.advice import during_change
+from etcdpilot.workflows.repair.advised_step import during_change
 from tests.unit.doctor_evidence import cluster_evidence, dead
 
 UPGRADE = RunningChange("upgrade", 2, 9, frozenset({"m2"}))

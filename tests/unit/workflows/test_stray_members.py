@@ -1,6 +1,6 @@
 """The lock and the snapshot of a correction go to the cluster, not to a member that has left it."""
 
-from etcdpilot.workflows.members.in_place import strays
+from etcdpilot.workflows.members.edits_in_place import strays
 
 
 def test_the_cluster_of_most_members_counts_whichever_answers_first():

@@ -6,7 +6,7 @@ import pytest
 
 from etcdpilot.libs.key_value import KeyValue
 from etcdpilot.libs.snapshot.bbolt import BoltFile
-from etcdpilot.libs.snapshot.events import record_name, record_value
+from etcdpilot.libs.snapshot.event_records import record_name, record_value
 from etcdpilot.libs.snapshot.samples import newest_writes
 from etcdpilot.libs.snapshot.writer import write_snapshot
 from etcdpilot.model.reports.copies import CopyKind

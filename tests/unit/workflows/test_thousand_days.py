@@ -40,8 +40,8 @@ from etcdpilot.model.repair_picture import (
     Seat,
     ServiceState,
 )
-from etcdpilot.model.reports.maintenance import Outcome, TaskResult
-from etcdpilot.model.spec.cluster import ClusterSpec
+from etcdpilot.model.reports.upkeep_tasks import Outcome, TaskResult
+from etcdpilot.model.spec.cluster_spec import ClusterSpec
 from etcdpilot.model.spec.upkeep_policy import Action, AutomaticChange
 from etcdpilot.model.state.membership import MemberState
 from etcdpilot.model.steps.member_steps import AddLearner
@@ -54,7 +54,7 @@ from etcdpilot.state.directory import StateFolder
 from etcdpilot.state.records import MACHINES, Identity
 from etcdpilot.state.upkeep_notes import HISTORY
 from etcdpilot.workflows.change import operations, planning_input
-from etcdpilot.workflows.change.interface import Change, CurrentFile, Goal
+from etcdpilot.workflows.change.change_interface import Change, CurrentFile, Goal
 from etcdpilot.workflows.change.plan_loop import require_no_refusals
 from etcdpilot.workflows.context import machines
 from etcdpilot.workflows.context.cluster import Cluster

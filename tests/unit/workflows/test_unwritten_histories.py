@@ -13,8 +13,8 @@ from etcdpilot.model.next_step import ACCEPT_LOSS, REBUILD, Question, Repair, To
 from etcdpilot.model.repair_picture import Cure, Move
 from etcdpilot.planning.repair.faults import INTERRUPTED
 from etcdpilot.workflows.repair.foreign.volume_members import keeping_only_writes
-from etcdpilot.workflows.repair.interface import RepairRun
 from etcdpilot.workflows.repair.rebuild.site import CONTAINERS, RebuildSite
+from etcdpilot.workflows.repair.repair_interface import RepairRun
 from tests.unit.data_copies import data_copy
 from tests.unit.workflows.repair.runs import preparation_of
 from tests.unit.workflows.stopped_members import MEMBERS, request, stopped_member

@@ -12,8 +12,8 @@ from etcdpilot.model.state.membership import MemberState
 from etcdpilot.model.steps.member_steps import AddLearner
 from etcdpilot.planning.commands.final_verdict import verdict
 from etcdpilot.workflows.change import final_checks, operations
+from etcdpilot.workflows.change.change_interface import Change, Goal
 from etcdpilot.workflows.change.execute import execute
-from etcdpilot.workflows.change.interface import Change, Goal
 from etcdpilot.workflows.context.cluster import Cluster
 from etcdpilot.workflows.context.cluster_file import read_file
 from tests.unit.workflows.sample_changes import (

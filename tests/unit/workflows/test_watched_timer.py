@@ -20,7 +20,7 @@ from click.testing import CliRunner
 from etcdpilot.cli.main import main
 from etcdpilot.libs.systemd_files import ServiceUnit, file_variables
 from etcdpilot.model.errors import HostFailed, SpecError
-from etcdpilot.model.reports.maintenance import Outcome, Task, TaskResult, Trouble
+from etcdpilot.model.reports.upkeep_tasks import Outcome, Task, TaskResult, Trouble
 from etcdpilot.rendering.schedule import MESSENGER_SOCKET, Job, cron_line
 from etcdpilot.state import schedules
 from etcdpilot.state.directory import StateFolder

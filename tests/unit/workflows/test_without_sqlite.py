@@ -5,7 +5,5 @@ import sys
 
 
 def test_the_next_step_of_doctor_needs_no_sqlite():
-    code = (
-        "import sys, etcdpilot.workflows.repair.foreign.services; print('sqlite3' in sys.modules)"
-    )
+    code = "import sys, etcdpilot.workflows.repair.foreign.service_repair; print('sqlite3' in sys.modules)"
     assert subprocess.check_output([sys.executable, "-c", code], text=True) == "False\n"

@@ -1,6 +1,6 @@
 """What the simulated Kubernetes needs for an operator: a status, events, and quotas."""
 
-from etcdpilot.kube.interface import KubeForbidden
+from etcdpilot.kube.api_types import KubeForbidden
 from lab.generators.simulate.world.kubernetes.admission import note_refusal
 from lab.generators.simulate.world.kubernetes.api import MemoryKube
 from lab.generators.simulate.world.kubernetes.control import Kubernetes

@@ -16,7 +16,7 @@ import pytest
 
 from etcdpilot.backups import store_urls
 from etcdpilot.backups.directory_store import DirectoryStore
-from etcdpilot.backups.interface import StoreFailed
+from etcdpilot.backups.store_interface import StoreFailed
 from etcdpilot.features.operator import round as rounds
 from etcdpilot.features.operator import status_writer
 from etcdpilot.features.operator.agenda import RoundOrder, RoundResult

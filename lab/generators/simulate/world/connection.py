@@ -6,7 +6,7 @@ import grpc
 import grpc.aio
 
 from etcdpilot.etcd import etcd_pb2 as pb
-from etcdpilot.etcd.errors import TlsProblem
+from etcdpilot.etcd.call_errors import TlsProblem
 from etcdpilot.etcd.transport.connection_problems import no_answer, not_sent
 from etcdpilot.etcd.transport.methods import LEASE_KEEP_ALIVE, WATCH, WATCH_LOCAL, CallKind
 from etcdpilot.model.reports.handshakes import HandshakeOutcome as Outcome

@@ -4,7 +4,7 @@ import posixpath
 from collections import defaultdict
 from pathlib import Path
 
-from etcdpilot.hosts.data_directory import data_files, disk_room, kept_deletion, kept_folders
+from etcdpilot.hosts.data_directory import copy_scripts, disk_usage, kept_deletion, kept_folders
 from etcdpilot.hosts.scripts.failed_start_scripts import READ_BLOCKS
 from lab.generators.simulate.world.database import database_of
 from lab.generators.simulate.world.raft_files import inode_of, keep_copy, listing
@@ -119,10 +119,10 @@ def on_controller(real):
 
 
 READING = {
-    data_files.LIST: Disk.list_files,
+    copy_scripts.LIST: Disk.list_files,
     READ_BLOCKS: Disk.read_database,
     kept_folders.SEARCH_KEPT: Disk.search,
-    disk_room.MEASURE: Disk.measure,
+    disk_usage.MEASURE: Disk.measure,
     kept_deletion.GUARDS: Disk.guard,
 }
-WRITING = {data_files.KEEP_COPY: Disk.keep, kept_deletion.DELETE_KEPT: Disk.delete}
+WRITING = {copy_scripts.KEEP_COPY: Disk.keep, kept_deletion.DELETE_KEPT: Disk.delete}

@@ -8,14 +8,14 @@ from types import SimpleNamespace
 
 from etcdpilot.applying.hung_members import ACTIVITY
 from etcdpilot.drivers.log_readers import READ_JOURNAL, RECENT_JOURNAL
-from etcdpilot.drivers.systemd import SIZE
+from etcdpilot.drivers.systemd_driver import SIZE
 from etcdpilot.hosts.connection.login_failures import unreachable
 from etcdpilot.hosts.connection.shell import lock_lost_on
-from etcdpilot.hosts.data_directory import data_files, v2_store
+from etcdpilot.hosts.data_directory import copy_scripts, v2_store
 from etcdpilot.hosts.data_directory.data_start import DATA_START
 from etcdpilot.hosts.data_directory.own_data import OWN_PLACES
 from etcdpilot.hosts.foreign.remote_machine import SEND
-from etcdpilot.hosts.interface import HostFacts
+from etcdpilot.hosts.host_interface import HostFacts
 from etcdpilot.hosts.lock_on_host import STALE_SECONDS, lock_state
 from etcdpilot.hosts.scripts import timer_snapshots
 from etcdpilot.hosts.scripts.failed_start_scripts import EXAMINE, GLANCE, READ_BLOCKS, READ_LOG
@@ -29,7 +29,7 @@ from etcdpilot.model.errors import HostFailed
 from etcdpilot.model.etcd.answers import MemberEntry
 from etcdpilot.model.knowledge import Known, Unknown
 from etcdpilot.model.reports.starts import DataReport, StartEvidence
-from etcdpilot.model.spec.files import FileObservation
+from etcdpilot.model.spec.host_files import FileObservation
 from etcdpilot.model.state import observation
 from etcdpilot.observing.certificates.external_certificates import KEY_MODES
 from etcdpilot.observing.installed.adoptable_members import ASK_RELEASE, OF_OTHERS
@@ -126,7 +126,7 @@ class MemoryHost:
             return self.machine.read(arguments[0])
         if script in disk.READING:
             return disk.READING[script](disk.Disk(self.machine.data), *arguments)
-        if script == data_files.SNAPSHOTS:
+        if script == copy_scripts.SNAPSHOTS:
             files = (x for x in self.machine.files.items() if x[0].startswith(f"{arguments[0]}/"))
             return "".join(f"size\0{len(x.content)}\0path\0{at}\0" for at, x in files).encode()
         if script == timer_snapshots.SURVEY:

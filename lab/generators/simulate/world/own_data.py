@@ -6,7 +6,7 @@ The files are real ones. So a member has the keys, the revision and the IDs that
 from copy import replace
 
 from etcdpilot.hosts.data_directory import own_data
-from etcdpilot.libs.snapshot.records import REVISION
+from etcdpilot.libs.snapshot.key_records import REVISION
 from etcdpilot.libs.wal.head import HEAD, owner
 from lab.generators.simulate.world.database import auth_in, opened
 from lab.generators.simulate.world.foreign.member_data import unbundled

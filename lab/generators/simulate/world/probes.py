@@ -3,7 +3,7 @@
 from dataclasses import dataclass
 
 from etcdpilot.drivers.log_readers import READ_JOURNAL, RECENT_JOURNAL
-from etcdpilot.hosts.data_directory import data_files, disk_room, kept_folders
+from etcdpilot.hosts.data_directory import copy_scripts, disk_usage, kept_folders
 from etcdpilot.hosts.data_directory.data_start import DATA_START
 from etcdpilot.hosts.scripts.failed_start_scripts import EXAMINE, GLANCE, READ_BLOCKS, READ_LOG
 from etcdpilot.observing.probes.from_hosts import KNOCK
@@ -15,12 +15,12 @@ PROBES = {
     "examining its files": (EXAMINE,),
     "reading its data": (
         "listing its data",
-        data_files.LIST,
+        copy_scripts.LIST,
         READ_BLOCKS,
         DATA_START,
         kept_folders.SEARCH_KEPT,
     ),
-    "measuring its disk": (disk_room.MEASURE,),
+    "measuring its disk": (disk_usage.MEASURE,),
     "fetching a file": ("fetch",),
     "probing its peers": (KNOCK,),
     "its status": ("Maintenance/Status",),

@@ -5,7 +5,7 @@ from contextvars import ContextVar
 from copy import replace
 from weakref import WeakValueDictionary
 
-from etcdpilot.hosts.data_directory.data_files import LIST
+from etcdpilot.hosts.data_directory.copy_scripts import LIST
 from etcdpilot.hosts.scripts.failed_start_scripts import BLOCK, READ_BLOCKS
 from etcdpilot.libs.key_value import KeyValue
 from etcdpilot.libs.snapshot.bbolt import Corrupt
@@ -21,7 +21,7 @@ from etcdpilot.model.steps.steps import KEPT_COPY
 from etcdpilot.observing.starts.data_copies import copy_of_data
 from etcdpilot.observing.starts.data_damage import BoltPieces
 from etcdpilot.observing.starts.data_files import head_in
-from etcdpilot.observing.starts.kept_copies import DataOwner
+from etcdpilot.observing.starts.kept_copy_search import DataOwner
 from etcdpilot.observing.starts.last_revision import RevisionInFiles
 from lab.generators.simulate.world.salvage import DAMAGED
 

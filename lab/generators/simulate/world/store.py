@@ -7,7 +7,7 @@ from typing import NamedTuple
 from zlib import crc32
 
 from etcdpilot.etcd import etcd_pb2 as pb
-from etcdpilot.libs.snapshot.records import REVISION
+from etcdpilot.libs.snapshot.key_records import REVISION
 
 EMPTY_BYTES = 20480
 

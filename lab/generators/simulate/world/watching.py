@@ -5,8 +5,8 @@ import asyncio
 from etcdpilot.etcd import etcd_pb2 as pb
 from etcdpilot.libs.snapshot.bbolt import BoltFile
 from etcdpilot.libs.snapshot.continuation import write_extended
+from etcdpilot.libs.snapshot.key_records import is_tombstone, revision_of
 from etcdpilot.libs.snapshot.mvcc import live_keys
-from etcdpilot.libs.snapshot.records import is_tombstone, revision_of
 from lab.generators.simulate.world.calls import Call, refusal
 
 WRITE_SECONDS = 0.7

@@ -8,13 +8,13 @@ from datetime import UTC, datetime, timedelta
 from msgspec import Struct
 
 from etcdpilot.backups.catalogue import StoredBackups
-from etcdpilot.backups.interface import FileLocked, InUse, NotThere
 from etcdpilot.backups.lineage import timeline_of
+from etcdpilot.backups.store_interface import FileLocked, InUse, NotThere
 from etcdpilot.backups.stream.chains import Chain, Chains, Stretch
 from etcdpilot.backups.stream.segments import segment_name
 from etcdpilot.backups.verification import is_as_saved
-from etcdpilot.libs.snapshot.values import Manifest
-from etcdpilot.model.spec.backups import CLOCK_JUMP
+from etcdpilot.libs.snapshot.snapshot_values import Manifest
+from etcdpilot.model.spec.backup_settings import CLOCK_JUMP
 
 AT_ONCE = 16
 

@@ -8,7 +8,7 @@ from dataclasses import dataclass, field
 from typing import Protocol
 
 from etcdpilot.backups.catalogue import StoredBackups
-from etcdpilot.backups.interface import AlreadyThere, StoredFile, StoreFailed, StorePair
+from etcdpilot.backups.store_interface import AlreadyThere, StoredFile, StoreFailed, StorePair
 from etcdpilot.backups.stream.chains import BrokenChain, Chains
 from etcdpilot.backups.stream.segments import Segment, SegmentHead, packed
 from etcdpilot.model.errors import EtcdpilotError

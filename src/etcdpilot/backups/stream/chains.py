@@ -17,7 +17,8 @@ from itertools import islice
 from msgspec import Struct
 
 from etcdpilot.backups.catalogue import DAMAGED, GIVEN_UP, StoredBackups, backups
-from etcdpilot.backups.interface import (
+from etcdpilot.backups.lineage import Attribution, Reach, Timelines
+from etcdpilot.backups.store_interface import (
     FileUnreadable,
     NoBucket,
     NotThere,
@@ -26,7 +27,6 @@ from etcdpilot.backups.interface import (
     StorePair,
     files_in,
 )
-from etcdpilot.backups.lineage import Attribution, Reach, Timelines
 from etcdpilot.backups.stream.segments import (
     NAME,
     BadSegment,

@@ -18,19 +18,19 @@ from typing import TYPE_CHECKING, NamedTuple
 
 from etcdpilot.backups.stream.segments import TimeMark, framed
 from etcdpilot.etcd import etcd_pb2 as pb
+from etcdpilot.etcd.call_errors import Compacted, Unsupported
 from etcdpilot.etcd.cluster_connection import ClusterConnection
-from etcdpilot.etcd.errors import Compacted, Unsupported
 from etcdpilot.etcd.keys import END_OF_KEYS
 from etcdpilot.etcd.recipes.all_changes import answers_from, try_another_member
 from etcdpilot.hosts.concurrency import cancel_all
 from etcdpilot.libs.snapshot.continuation import ENDED, NOT_KNOWN
-from etcdpilot.libs.snapshot.events import record_name
+from etcdpilot.libs.snapshot.event_records import record_name
 from etcdpilot.model.errors import ClusterFailed
 from etcdpilot.model.etcd.answers import Header
 from etcdpilot.observing.members.etcd_users import is_enabled
 
 if TYPE_CHECKING:
-    from etcdpilot.etcd.client import CoreClient
+    from etcdpilot.etcd.core_client import CoreClient
 
 # While the store fails, this much waits in memory. Then the watch pauses.
 MOST_WAITING, OVERHEAD = 4 << 20, 200

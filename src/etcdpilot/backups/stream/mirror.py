@@ -5,7 +5,9 @@ from contextlib import suppress
 from dataclasses import dataclass, field
 
 from etcdpilot.backups.catalogue import DAMAGED, GIVEN_UP
-from etcdpilot.backups.interface import (
+from etcdpilot.backups.lineage import Lineage
+from etcdpilot.backups.second_store import DamagedOriginal, copy_backup
+from etcdpilot.backups.store_interface import (
     AlreadyThere,
     FileUnreadable,
     NoBucket,
@@ -13,8 +15,6 @@ from etcdpilot.backups.interface import (
     SnapshotStore,
     StoreFailed,
 )
-from etcdpilot.backups.lineage import Lineage
-from etcdpilot.backups.second_store import DamagedOriginal, copy_backup
 from etcdpilot.backups.stream.chains import Chains, content_of
 from etcdpilot.backups.stream.segments import (
     BadSegment,

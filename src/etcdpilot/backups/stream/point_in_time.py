@@ -13,8 +13,8 @@ from typing import BinaryIO
 
 from msgspec import Struct
 
-from etcdpilot.backups.interface import StorePair
 from etcdpilot.backups.plain_snapshot import BackupInput, private_file, reading
+from etcdpilot.backups.store_interface import StorePair
 from etcdpilot.backups.stream.chains import BrokenChain, Chain, Chains
 from etcdpilot.backups.stream.recorded_moments import Located
 from etcdpilot.backups.stream.segments import COUNT, ChainBase, Segment, records_in, split_body
@@ -23,9 +23,15 @@ from etcdpilot.files.scratch import unnamed_file
 from etcdpilot.libs.snapshot.bbolt import BoltFile
 from etcdpilot.libs.snapshot.continuation import ASSUMED_TTL, NOT_KNOWN, write_extended
 from etcdpilot.libs.snapshot.hashes import hash_of_keys
+from etcdpilot.libs.snapshot.key_records import (
+    is_tombstone,
+    key_of,
+    key_value,
+    name_after,
+    revision_of,
+)
 from etcdpilot.libs.snapshot.mvcc import OutOfRange, live_count, read_revisions, records
-from etcdpilot.libs.snapshot.records import is_tombstone, key_of, key_value, name_after, revision_of
-from etcdpilot.libs.snapshot.values import Expected, KeysHash
+from etcdpilot.libs.snapshot.snapshot_values import Expected, KeysHash
 from etcdpilot.libs.snapshot.writer import Item
 from etcdpilot.libs.varint import signed
 from etcdpilot.model.advice import Command, Remedy

@@ -12,7 +12,7 @@ from etcdpilot.backups.lineage import timeline_of
 from etcdpilot.backups.stream.chains import BrokenChain, Chain, Chains, Stretch, begins_anew
 from etcdpilot.backups.stream.segments import SegmentHead, TimeMark
 from etcdpilot.backups.verification import ABANDONED
-from etcdpilot.libs.snapshot.values import Manifest
+from etcdpilot.libs.snapshot.snapshot_values import Manifest
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import SpecError
 from etcdpilot.model.moments import PastMoment

@@ -15,11 +15,11 @@ from typing import Any
 
 from msgspec import Struct
 
-from etcdpilot.backups.interface import StorePair
 from etcdpilot.backups.keyring import authenticity_of
 from etcdpilot.backups.lineage import Lineage
 from etcdpilot.backups.member_comparison import hash_of_member
 from etcdpilot.backups.source_member import ANSWER_SECONDS, choose_source
+from etcdpilot.backups.store_interface import StorePair
 from etcdpilot.backups.stream.chain_writer import (
     ChainWriter,
     OtherRecorder,
@@ -47,7 +47,7 @@ from etcdpilot.backups.verification import is_as_saved
 from etcdpilot.etcd.cluster_connection import ClusterConnection
 from etcdpilot.hosts.concurrency import cancel_all
 from etcdpilot.libs.snapshot.continuation import NOT_KNOWN
-from etcdpilot.libs.snapshot.values import KeysHash, Manifest
+from etcdpilot.libs.snapshot.snapshot_values import KeysHash, Manifest
 from etcdpilot.model.errors import ClusterFailed, EtcdpilotError, HostFailed
 from etcdpilot.model.etcd.comparison import is_quick_to_hash
 from etcdpilot.model.etcd.space import seconds_for

@@ -26,7 +26,7 @@ from msgspec import Struct
 from etcdpilot.backups.keyring import Authenticity, Keyring, Sealing, authenticity, signature_of
 from etcdpilot.backups.plain_snapshot import no_key
 from etcdpilot.libs.archives.formats import is_age
-from etcdpilot.libs.snapshot.values import KeysHash, Signature
+from etcdpilot.libs.snapshot.snapshot_values import KeysHash, Signature
 from etcdpilot.model.errors import Refused
 from etcdpilot.model.json_values import AwareTime, from_json, to_json
 from etcdpilot.model.state.generations import Outdatedness

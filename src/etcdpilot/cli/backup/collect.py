@@ -7,11 +7,11 @@ from typing import Any
 import click
 
 from etcdpilot.console import documents
-from etcdpilot.console.advice import say, warn
 from etcdpilot.console.groups import flag
 from etcdpilot.console.recovery.store_selection import BackupLocation, find_where, with_store
 from etcdpilot.console.results import backup_output
 from etcdpilot.console.selecting.invocation import DRY_RUN, FILE, OUTPUT, Invocation, shared
+from etcdpilot.console.shown_advice import say, warn
 from etcdpilot.console.text import clean, mark
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.workflows.context.dry_run import end_if_dry

@@ -17,7 +17,7 @@ from etcdpilot.console.recovery.store_selection import (
     with_store,
 )
 from etcdpilot.console.results import backup_output
-from etcdpilot.console.selecting.endpoints import opened
+from etcdpilot.console.selecting.endpoint_selection import opened
 from etcdpilot.console.selecting.invocation import ENDPOINTS, FILE, OUTPUT, Invocation, shared
 from etcdpilot.console.selecting.shared_options import KEY_PREFIX, TOOLS_FOR_COPIES
 from etcdpilot.console.selecting.tab_completion import complete_backups
@@ -90,7 +90,7 @@ async def show_summary(
     call: Invocation, finder: Finder, before: str, after: str | None, prefix: bytes
 ) -> bool:
     from etcdpilot.backups.source_member import choose_source
-    from etcdpilot.observing.keys.key_counts import Side, count_differences
+    from etcdpilot.observing.keys.prefix_comparison import Side, count_differences
 
     async with AsyncExitStack() as stack:
         names, sides = [], list[Side]()

@@ -12,7 +12,6 @@ from typing import TYPE_CHECKING
 
 import click
 
-from etcdpilot.console.advice import warn
 from etcdpilot.console.documents import fields_of
 from etcdpilot.console.recovery.moment_options import (
     IGNORE_HASH,
@@ -25,8 +24,9 @@ from etcdpilot.console.recovery.store_selection import Finder, is_path, with_key
 from etcdpilot.console.selecting.cluster_selection import select_cluster
 from etcdpilot.console.selecting.invocation import DRY_RUN, FILE, OUTPUT, Invocation, shared
 from etcdpilot.console.selecting.shared_options import etcd_dir_option
+from etcdpilot.console.shown_advice import warn
 from etcdpilot.console.text import clean, mark, marked, wrapped
-from etcdpilot.libs.snapshot.values import Manifest
+from etcdpilot.libs.snapshot.snapshot_values import Manifest
 from etcdpilot.model.errors import SpecError
 from etcdpilot.model.moments import PastMoment
 from etcdpilot.model.units import plural
@@ -126,7 +126,7 @@ async def record_success(finder: Finder, name: str, manifest: Manifest) -> None:
     """Write into the manifest that the drill succeeded, for `backup list`. For a backup in the
     store, record it for `status` too."""
     from etcdpilot.backups.catalogue import manifest_bytes, manifest_path, mark_proved
-    from etcdpilot.backups.interface import StoreFailed
+    from etcdpilot.backups.store_interface import StoreFailed
     from etcdpilot.files.atomic_writes import write_private
     from etcdpilot.workflows.backup.backups import record_sound
 

@@ -10,7 +10,6 @@ from typing import TYPE_CHECKING, Any
 import click
 
 from etcdpilot.console import documents
-from etcdpilot.console.advice import say
 from etcdpilot.console.recovery.moment_options import periods_document, periods_text
 from etcdpilot.console.recovery.store_selection import (
     BackupLocation,
@@ -26,6 +25,7 @@ from etcdpilot.console.results import backup_output
 from etcdpilot.console.selecting.cluster_selection import NoClusterFile
 from etcdpilot.console.selecting.invocation import ENDPOINTS, FILE, OUTPUT, Invocation, shared
 from etcdpilot.console.selecting.shared_options import TOOLS_IMAGE, data_directory
+from etcdpilot.console.shown_advice import say
 from etcdpilot.model.reports.member_snapshots import MemberSnapshots
 
 if TYPE_CHECKING:
@@ -111,7 +111,7 @@ async def with_snapshots(
 
 def list_store(call: Invocation, where: BackupLocation, url: str | None) -> dict[str, Any]:
     """Return the document, or print the text at once: a host may take long to answer."""
-    from etcdpilot.backups.interface import StorePair
+    from etcdpilot.backups.store_interface import StorePair
     from etcdpilot.backups.store_urls import open_store
     from etcdpilot.backups.verification import backups
     from etcdpilot.workflows.context.recorded_changes import chains_in

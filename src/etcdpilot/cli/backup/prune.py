@@ -9,7 +9,6 @@ from typing import TYPE_CHECKING
 
 import click
 
-from etcdpilot.console.advice import say
 from etcdpilot.console.changing.dialog import confirm
 from etcdpilot.console.documents import dump
 from etcdpilot.console.groups import flag
@@ -30,7 +29,8 @@ from etcdpilot.console.selecting.invocation import (
     shared,
 )
 from etcdpilot.console.selecting.shared_options import KEEP, KEEP_RULES, TOOLS_IMAGE, data_directory
-from etcdpilot.libs.snapshot.values import RetentionPolicy
+from etcdpilot.console.shown_advice import say
+from etcdpilot.libs.snapshot.snapshot_values import RetentionPolicy
 from etcdpilot.model.errors import HostFailed
 from etcdpilot.workflows.context.dry_run import end_if_dry
 

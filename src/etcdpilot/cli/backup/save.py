@@ -8,11 +8,10 @@ from typing import TYPE_CHECKING
 
 import click
 
-from etcdpilot.console.advice import warn
 from etcdpilot.console.groups import flag
 from etcdpilot.console.recovery.store_selection import find_where, with_store
 from etcdpilot.console.results import backup_output
-from etcdpilot.console.selecting.endpoints import opened
+from etcdpilot.console.selecting.endpoint_selection import opened
 from etcdpilot.console.selecting.invocation import (
     DRY_RUN,
     ENDPOINTS,
@@ -21,14 +20,15 @@ from etcdpilot.console.selecting.invocation import (
     Invocation,
     shared,
 )
+from etcdpilot.console.shown_advice import warn
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import SpecError
 from etcdpilot.workflows.context.cluster import Cluster
 from etcdpilot.workflows.context.dry_run import end_if_dry
 
 if TYPE_CHECKING:
-    from etcdpilot.backups.interface import SnapshotStore
     from etcdpilot.backups.saving import Saved
+    from etcdpilot.backups.store_interface import SnapshotStore
 
 
 @click.command()

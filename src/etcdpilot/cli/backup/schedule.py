@@ -5,7 +5,6 @@ from functools import partial
 
 import click
 
-from etcdpilot.console.advice import say, warn
 from etcdpilot.console.changing.as_root import continue_as_root
 from etcdpilot.console.changing.terminal_changes import maintain
 from etcdpilot.console.groups import flag
@@ -13,6 +12,7 @@ from etcdpilot.console.results.timer_output import print_removed
 from etcdpilot.console.selecting.cluster_selection import read
 from etcdpilot.console.selecting.invocation import CHANGES, FILE, Invocation, shared
 from etcdpilot.console.selecting.shared_options import KEEP
+from etcdpilot.console.shown_advice import say, warn
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import SpecError
 from etcdpilot.model.units import plural

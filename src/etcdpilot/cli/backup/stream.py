@@ -10,11 +10,11 @@ from pathlib import Path
 import click
 
 from etcdpilot.console.recovery.store_selection import with_store
-from etcdpilot.console.selecting.endpoints import opened
+from etcdpilot.console.selecting.endpoint_selection import opened
 from etcdpilot.console.selecting.invocation import DRY_RUN, FILE, OUTPUT, Invocation, shared
 from etcdpilot.console.text import clean
 from etcdpilot.model.errors import EtcdpilotError
-from etcdpilot.model.spec.cluster import ClusterSpec
+from etcdpilot.model.spec.cluster_spec import ClusterSpec
 from etcdpilot.model.units import time_text
 from etcdpilot.workflows.context.backup_stores import stores_of
 from etcdpilot.workflows.context.cluster import Cluster

@@ -11,7 +11,6 @@ from typing import TYPE_CHECKING
 import click
 
 from etcdpilot.console import documents
-from etcdpilot.console.advice import shown
 from etcdpilot.console.groups import flag
 from etcdpilot.console.recovery.store_selection import (
     Finder,
@@ -21,13 +20,14 @@ from etcdpilot.console.recovery.store_selection import (
     with_store,
 )
 from etcdpilot.console.results import backup_output
-from etcdpilot.console.selecting.endpoints import ClusterOptions, choose_cluster, opened
+from etcdpilot.console.selecting.endpoint_selection import ClusterOptions, choose_cluster, opened
 from etcdpilot.console.selecting.invocation import DRY_RUN, FILE, OUTPUT, Invocation, shared
 from etcdpilot.console.selecting.tab_completion import complete_backups
-from etcdpilot.libs.snapshot.values import Expected, Verdict
+from etcdpilot.console.shown_advice import shown
+from etcdpilot.libs.snapshot.snapshot_values import Expected, Verdict
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import SpecError
-from etcdpilot.model.reports.backups import MISSING_STORE_ADVICE, repair_advice
+from etcdpilot.model.reports.known_backups import MISSING_STORE_ADVICE, repair_advice
 from etcdpilot.workflows.context.dry_run import end_if_dry
 
 if TYPE_CHECKING:

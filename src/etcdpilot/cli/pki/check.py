@@ -9,9 +9,9 @@ from typing import TYPE_CHECKING, Any
 
 import click
 
-from etcdpilot.console.advice import shown
 from etcdpilot.console.documents import fields_of, finding_document
 from etcdpilot.console.selecting.invocation import OUTPUT, Invocation, shared
+from etcdpilot.console.shown_advice import shown
 from etcdpilot.console.text import clean
 from etcdpilot.files.user_files import read_pem
 from etcdpilot.model.spec.certificates import name_text

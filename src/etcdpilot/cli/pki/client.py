@@ -8,15 +8,15 @@ from pathlib import Path
 import click
 
 from etcdpilot.clusterfile.file_problems import did_you_mean
-from etcdpilot.console.advice import say, warn
 from etcdpilot.console.documents import fields_of
 from etcdpilot.console.groups import flag
 from etcdpilot.console.selecting.invocation import DRY_RUN, FILE, OUTPUT, Invocation, shared
+from etcdpilot.console.shown_advice import say, warn
 from etcdpilot.console.text import clean, mark
 from etcdpilot.files.atomic_writes import find_owner
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import SpecError
-from etcdpilot.model.spec.cluster import ClusterSpec
+from etcdpilot.model.spec.cluster_spec import ClusterSpec
 from etcdpilot.model.state.recorded_state import IssuedClient
 from etcdpilot.pki.client_options import ClientOptions
 

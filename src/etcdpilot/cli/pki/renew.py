@@ -6,9 +6,9 @@ from typing import TYPE_CHECKING
 
 import click
 
-from etcdpilot.console.advice import say, shown
 from etcdpilot.console.changing.dialog import Terminal, confirm_steps
 from etcdpilot.console.selecting.invocation import CHANGES, FILE, OUTPUT, Invocation, shared
+from etcdpilot.console.shown_advice import say, shown
 from etcdpilot.console.text import wrapped
 
 if TYPE_CHECKING:

@@ -6,7 +6,6 @@ from typing import TYPE_CHECKING
 
 import click
 
-from etcdpilot.console.advice import say
 from etcdpilot.console.changing.dialog import (
     Terminal,
     cluster_and_place,
@@ -25,6 +24,7 @@ from etcdpilot.console.selecting.invocation import (
     shared,
 )
 from etcdpilot.console.selecting.shared_options import yes_i_mean
+from etcdpilot.console.shown_advice import say
 from etcdpilot.model.advice import Advice, Command, Remedy
 from etcdpilot.model.plans.plans import Plan
 from etcdpilot.model.steps.consumer_steps import UpdateConsumer

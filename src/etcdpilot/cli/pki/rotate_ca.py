@@ -7,11 +7,11 @@ from typing import TYPE_CHECKING, Any
 
 import click
 
-from etcdpilot.console.advice import say, shown
 from etcdpilot.console.changing.dialog import Terminal, confirm_steps
 from etcdpilot.console.groups import flag
 from etcdpilot.console.results.certificate_output import question_about_clients
 from etcdpilot.console.selecting.invocation import DIFF, EVENTS, FILE, OUTPUT, Invocation, shared
+from etcdpilot.console.shown_advice import say, shown
 from etcdpilot.console.text import wrapped
 from etcdpilot.model.advice import Advice, Command, Remedy
 from etcdpilot.model.state.rotation import PHASES, RotationPhase

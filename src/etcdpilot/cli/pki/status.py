@@ -6,9 +6,9 @@ import sys
 import click
 
 from etcdpilot.console.results.certificate_output import report_document, report_text
-from etcdpilot.console.selecting.endpoints import opened
+from etcdpilot.console.selecting.endpoint_selection import opened
 from etcdpilot.console.selecting.invocation import ENDPOINTS, FILE, OUTPUT, Invocation, shared
-from etcdpilot.etcd.errors import Unavailable
+from etcdpilot.etcd.call_errors import Unavailable
 from etcdpilot.model.reports.certificate_rows import CertificateReport
 from etcdpilot.workflows.context.cluster import Cluster
 

@@ -28,7 +28,7 @@ from etcdpilot.console.selecting.invocation import (
 from etcdpilot.console.selecting.shared_options import TOOLS_FOR_COPIES
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import SpecError
-from etcdpilot.model.reports.survivors import RECOVER_DATA
+from etcdpilot.model.reports.salvaged_copies import RECOVER_DATA
 from etcdpilot.workflows.context.dry_run import end_if_dry
 
 if TYPE_CHECKING:

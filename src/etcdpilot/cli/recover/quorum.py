@@ -6,7 +6,7 @@ import click
 
 from etcdpilot.console.recovery.recoveries import RECOVERY, recover_cluster
 from etcdpilot.console.selecting.invocation import DIFF, EVENTS, FILE, Invocation, shared
-from etcdpilot.model.reports.survivors import RECOVER_QUORUM
+from etcdpilot.model.reports.salvaged_copies import RECOVER_QUORUM
 
 
 @click.command()

@@ -7,7 +7,6 @@ from pathlib import Path
 
 import click
 
-from etcdpilot.console.advice import say, warn
 from etcdpilot.console.changing.as_root import continue_as_root
 from etcdpilot.console.changing.backup_setup import (
     closing_text,
@@ -18,6 +17,7 @@ from etcdpilot.console.changing.backup_setup import (
 from etcdpilot.console.groups import flag
 from etcdpilot.console.results.timer_output import print_installed, print_removed
 from etcdpilot.console.selecting.invocation import DRY_RUN, FILE, OUTPUT, Invocation, shared
+from etcdpilot.console.shown_advice import say, warn
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import HostFailed
 from etcdpilot.rendering.schedule import Job

@@ -12,20 +12,20 @@ from typing import TYPE_CHECKING, Any, NoReturn
 import click
 
 from etcdpilot.console import documents
-from etcdpilot.console.advice import say, warn
 from etcdpilot.console.error_output import unforeseen
 from etcdpilot.console.groups import flag
 from etcdpilot.console.results import maintenance_output
-from etcdpilot.console.selecting import endpoints
+from etcdpilot.console.selecting import endpoint_selection
 from etcdpilot.console.selecting.cluster_queries import find_diagnosis
 from etcdpilot.console.selecting.cluster_selection import find_default
 from etcdpilot.console.selecting.invocation import DRY_RUN, FILE, OUTPUT, Invocation, shared
+from etcdpilot.console.shown_advice import say, warn
 from etcdpilot.files.environment import IS_TIMER
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import EtcdpilotError
 from etcdpilot.model.reports.health_answers import Health, ProofOf
-from etcdpilot.model.reports.maintenance import Task, TaskResult
 from etcdpilot.model.reports.progress import report
+from etcdpilot.model.reports.upkeep_tasks import Task, TaskResult
 from etcdpilot.workflows.context.cluster import Cluster, require_records
 from etcdpilot.workflows.context.dry_run import end_if_dry
 
@@ -182,8 +182,8 @@ def maintained(chosen: Cluster, *, by_timer: bool = False) -> MaintainedCluster:
     return MaintainedCluster(
         chosen,
         partial(execute, chosen),
-        partial(endpoints.opened, chosen),
+        partial(endpoint_selection.opened, chosen),
         diagnose,
         unforeseen,
-        selection=endpoints.from_anywhere(chosen, endpoints.ClusterOptions()),
+        selection=endpoint_selection.from_anywhere(chosen, endpoint_selection.ClusterOptions()),
     )

@@ -4,12 +4,12 @@ import asyncio
 import json
 from pathlib import Path
 
-from etcdpilot.console.advice import say, warn
 from etcdpilot.console.changing.as_root import is_root_for_another, run_as_owner
 from etcdpilot.console.changing.dialog import Terminal, confirm_steps
 from etcdpilot.console.selecting.cluster_selection import selected_again
-from etcdpilot.console.selecting.endpoints import opened
+from etcdpilot.console.selecting.endpoint_selection import opened
 from etcdpilot.console.selecting.invocation import Format, Invocation
+from etcdpilot.console.shown_advice import say, warn
 from etcdpilot.console.text import clean, mark
 from etcdpilot.model.advice import Advice, Remedy
 from etcdpilot.model.units import plural

@@ -15,10 +15,10 @@ from typing import TYPE_CHECKING, ClassVar
 import click
 
 from etcdpilot.console import documents
-from etcdpilot.console.advice import say
 from etcdpilot.console.changing import plan_output
 from etcdpilot.console.changing.way_back_output import way_back_document, way_back_text
 from etcdpilot.console.selecting.invocation import Format, wants_details
+from etcdpilot.console.shown_advice import say
 from etcdpilot.console.text import clean, wrapped
 from etcdpilot.libs.prompts import ask_in_own_thread
 from etcdpilot.model.advice import Command, Remedy
@@ -30,7 +30,7 @@ from etcdpilot.model.sentences import listed
 from etcdpilot.workflows.context.cluster import Cluster
 
 if TYPE_CHECKING:
-    from etcdpilot.workflows.change.interface import Change, ChangeOutcome
+    from etcdpilot.workflows.change.change_interface import Change, ChangeOutcome
     from etcdpilot.workflows.context.cluster_context import ClusterContext
 
 # Returns if the user agrees, and raises Refused otherwise.

@@ -10,9 +10,9 @@ from pathlib import Path
 
 import click
 
-from etcdpilot.console.advice import as_called
 from etcdpilot.console.error_output import add_next_step, wants_json
 from etcdpilot.console.findings.status_output import quorum_text
+from etcdpilot.console.shown_advice import as_called
 from etcdpilot.console.text import clean, indented, marked, more_about, terminal_width, wrapped
 from etcdpilot.libs.countdown import time_left
 from etcdpilot.model.advice import Command, Remedy
@@ -23,7 +23,7 @@ from etcdpilot.model.plans import events
 from etcdpilot.model.plans.plans import FileChange, Plan, Refusal
 from etcdpilot.model.reports.progress import report
 from etcdpilot.model.sentences import listed
-from etcdpilot.model.spec.cluster import ClusterSpec
+from etcdpilot.model.spec.cluster_spec import ClusterSpec
 from etcdpilot.model.state.member_state import described
 from etcdpilot.model.state.membership import Quorum
 from etcdpilot.model.state.restore_record import DEFAULT_QUOTA

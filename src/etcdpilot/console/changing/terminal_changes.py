@@ -8,7 +8,6 @@ from typing import TYPE_CHECKING
 import click
 
 from etcdpilot.console import documents
-from etcdpilot.console.advice import say, shown
 from etcdpilot.console.changing import plan_output
 from etcdpilot.console.changing.dialog import (
     Question,
@@ -18,6 +17,7 @@ from etcdpilot.console.changing.dialog import (
 )
 from etcdpilot.console.findings import status_output
 from etcdpilot.console.selecting.invocation import Format, Invocation, wants_details
+from etcdpilot.console.shown_advice import say, shown
 from etcdpilot.model.advice import Remedy
 from etcdpilot.model.plans.plans import Plan
 from etcdpilot.model.steps.steps import SaveSnapshot
@@ -25,7 +25,7 @@ from etcdpilot.workflows.context.cluster import Cluster
 from etcdpilot.workflows.context.dry_run import DryRunEnded
 
 if TYPE_CHECKING:
-    from etcdpilot.workflows.change.interface import Change, ChangeOutcome
+    from etcdpilot.workflows.change.change_interface import Change, ChangeOutcome
     from etcdpilot.workflows.context.cluster_context import ClusterContext
 
 

@@ -3,7 +3,7 @@
 from collections.abc import Sequence
 from typing import Any
 
-from etcdpilot.console.advice import selection
+from etcdpilot.console.shown_advice import selection
 from etcdpilot.console.text import indented
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.advice_json import remedy_fields

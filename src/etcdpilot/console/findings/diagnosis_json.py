@@ -2,7 +2,6 @@
 
 from typing import Any
 
-from etcdpilot.console.advice import selection
 from etcdpilot.console.documents import (
     change_document,
     fields_of,
@@ -10,6 +9,7 @@ from etcdpilot.console.documents import (
     next_step_document,
 )
 from etcdpilot.console.findings.diagnosis_output import answers_of
+from etcdpilot.console.shown_advice import selection
 from etcdpilot.diagnosing.summary.effects import is_cause_unknown
 from etcdpilot.diagnosing.summary.evidence_blocks import member_blocks
 from etcdpilot.model.advice import rendered

@@ -11,13 +11,13 @@ from typing import NoReturn
 
 import click
 
-from etcdpilot.console.advice import shown
 from etcdpilot.console.findings.status_output import (
     in_order,
     next_step_text,
     notes_text,
     quorum_text,
 )
+from etcdpilot.console.shown_advice import shown
 from etcdpilot.console.text import clean, mark, more_about, wrapped
 from etcdpilot.diagnosing.members.log_findings import side_notes
 from etcdpilot.diagnosing.summary.effects import effect_of, is_cause_unknown

@@ -8,9 +8,9 @@ from html import escape
 from pathlib import Path
 
 from etcdpilot import __version__
-from etcdpilot.console.advice import shown
 from etcdpilot.console.findings.diagnosis_output import QUESTIONS, answer_text, answers_of, counted
 from etcdpilot.console.findings.status_output import quorum_text
+from etcdpilot.console.shown_advice import shown
 from etcdpilot.console.text import clean
 from etcdpilot.diagnosing.cluster_state import CLUSTER, standing
 from etcdpilot.diagnosing.summary.evidence_blocks import member_blocks

@@ -11,7 +11,7 @@ from etcdpilot.catalog.fitted_advice import LoggingProgram, program_of, right_va
 from etcdpilot.catalog.log_summary import COMMON_CURES, LogSummary, safe_line
 from etcdpilot.catalog.lookup import MessageKind, all_entries
 from etcdpilot.catalog.tally import MessageTally, RefusedCaller
-from etcdpilot.console.advice import shown
+from etcdpilot.console.shown_advice import shown
 from etcdpilot.console.text import columns, terminal_width, wrapped
 from etcdpilot.model.advice import UNSELECTED, Advice, Command, Remedy
 from etcdpilot.model.advice_json import remedy_fields

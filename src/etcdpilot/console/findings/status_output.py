@@ -2,7 +2,7 @@
 
 from copy import replace
 
-from etcdpilot.console.advice import shown
+from etcdpilot.console.shown_advice import shown
 from etcdpilot.console.text import clean, columns, marked, wrapped
 from etcdpilot.diagnosing.cluster_state import CLUSTER
 from etcdpilot.model.advice import Command, Remedy
@@ -11,9 +11,9 @@ from etcdpilot.model.next_step import (
     NextStep,
     next_action,
 )
-from etcdpilot.model.reports.backups import Backups
 from etcdpilot.model.reports.certificate_rows import is_of_expiry
 from etcdpilot.model.reports.diagnosis import notes_of
+from etcdpilot.model.reports.known_backups import Backups
 from etcdpilot.model.reports.status import MemberRow, Status
 from etcdpilot.model.sentences import listed
 from etcdpilot.model.state.membership import Quorum

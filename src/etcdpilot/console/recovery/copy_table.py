@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING
 
 from etcdpilot.model.losses import SHOWN_BACKUPS, CopyOrigin, LossCause, LossReport
 from etcdpilot.model.reports.copies import DataCopy
-from etcdpilot.model.reports.survivors import has_majority, loses_least, losses
+from etcdpilot.model.reports.salvaged_copies import has_majority, loses_least, losses
 from etcdpilot.model.state.restore_record import LogEnd
 from etcdpilot.model.units import plural
 

@@ -19,8 +19,8 @@ from etcdpilot.etcd.transport.probe_deadlines import scaled
 from etcdpilot.hosts.foreign.this_machine import LocalMachine
 from etcdpilot.model.errors import EtcdpilotError, SpecError
 from etcdpilot.model.reports.copies import DataCopy
-from etcdpilot.model.reports.kept_copies import split_name
 from etcdpilot.model.reports.starts import MemberLocation
+from etcdpilot.model.reports.unused_data import split_name
 from etcdpilot.model.state.installed import LogSource
 from etcdpilot.model.units import size, time_text
 from etcdpilot.observing.installed.own_machine import find_own_containers, find_own_etcds

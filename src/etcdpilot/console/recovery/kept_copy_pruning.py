@@ -6,7 +6,6 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
-from etcdpilot.console.advice import say
 from etcdpilot.console.changing.dialog import confirm, wait_for_answer
 from etcdpilot.console.recovery.kept_copy_output import (
     cells_of,
@@ -15,8 +14,9 @@ from etcdpilot.console.recovery.kept_copy_output import (
     selected_sites,
     unsearched_document,
 )
-from etcdpilot.console.selecting.endpoints import opened
+from etcdpilot.console.selecting.endpoint_selection import opened
 from etcdpilot.console.selecting.invocation import Invocation
+from etcdpilot.console.shown_advice import say
 from etcdpilot.console.text import clean
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import EtcdpilotError, HostFailed, Refused

@@ -8,18 +8,18 @@ from typing import Any
 
 from etcdpilot.backups.plain_snapshot import BackupInput
 from etcdpilot.backups.stream.chains import Chains
-from etcdpilot.console.advice import say
 from etcdpilot.console.documents import fields_of
 from etcdpilot.console.recovery.kept_copy_output import answered_ids
 from etcdpilot.console.selecting.cluster_selection import NoClusterFile
 from etcdpilot.console.selecting.invocation import Invocation
+from etcdpilot.console.shown_advice import say
 from etcdpilot.console.text import clean, columns, mark
 from etcdpilot.model.advice import Command
 from etcdpilot.model.errors import EtcdpilotError
 from etcdpilot.model.reports.member_snapshots import MemberSnapshot, MemberSnapshots, SnapshotOrigin
 from etcdpilot.model.units import size, time_text
 from etcdpilot.workflows.backup.latest_on_members import LatestSearch, places_of
-from etcdpilot.workflows.context.member_snapshots import (
+from etcdpilot.workflows.context.member_snapshot_search import (
     SnapshotPlaces,
     installed_places,
 )

@@ -69,7 +69,7 @@ def recover_cluster(
     a stored backup that fills gaps.
     """
     from etcdpilot.workflows.backup.recovery import QuorumRecovery, recover_quorum
-    from etcdpilot.workflows.backup.restore import completed_restore
+    from etcdpilot.workflows.backup.snapshot_restore import completed_restore
 
     def report(doing: str) -> None:
         """Print what the recovery is doing, unless the output is JSON."""

@@ -10,7 +10,6 @@ from typing import TYPE_CHECKING
 
 import click
 
-from etcdpilot.console.advice import say
 from etcdpilot.console.changing.dialog import (
     WAYS_BACK,
     Question,
@@ -20,14 +19,15 @@ from etcdpilot.console.changing.dialog import (
     print_ways_back,
 )
 from etcdpilot.console.groups import flag
+from etcdpilot.console.shown_advice import say
 from etcdpilot.console.text import clean, wrapped
-from etcdpilot.libs.snapshot.values import Manifest
+from etcdpilot.libs.snapshot.snapshot_values import Manifest
 from etcdpilot.model.advice import Advice, Command, Remedy
 from etcdpilot.model.plans.plans import Plan
-from etcdpilot.model.reports.kept_copies import label_of
-from etcdpilot.model.reports.survivors import RECOVERIES
+from etcdpilot.model.reports.salvaged_copies import RECOVERIES
+from etcdpilot.model.reports.unused_data import label_of
 from etcdpilot.model.sentences import listed
-from etcdpilot.model.spec.cluster import ClusterSpec
+from etcdpilot.model.spec.cluster_spec import ClusterSpec
 from etcdpilot.model.spec.users import Login
 from etcdpilot.model.state.restore_record import Restore
 from etcdpilot.model.steps.restore_steps import RESCUED, PrepareData
@@ -179,7 +179,7 @@ def tasks_text(tasks: Sequence[Remedy]) -> str:
 
 def tasks_after_restore(cluster: Cluster, restore: Restore | None) -> list[Remedy]:
     """List what the user must do about failed consumers, other clients, users and v2 keys."""
-    from etcdpilot.workflows.backup.restore import owed_to_consumers
+    from etcdpilot.workflows.backup.snapshot_restore import owed_to_consumers
 
     wanted, owed = cluster.wanted, owed_to_consumers(cluster)
     other = "other " if any(x.secret is None for x in wanted.consumers) else ""

@@ -11,7 +11,7 @@ from etcdpilot.console.changing.dialog import ask
 from etcdpilot.console.groups import flag
 from etcdpilot.console.text import wrapped
 from etcdpilot.model.errors import SpecError
-from etcdpilot.model.spec.cluster import ClusterSpec
+from etcdpilot.model.spec.cluster_spec import ClusterSpec
 from etcdpilot.state.sealed_copy import needs_passphrase, private_key_for
 
 PASSPHRASE = "ETCDPILOT_PASSPHRASE"

@@ -23,22 +23,22 @@ from msgspec import Struct
 
 from etcdpilot.console.groups import OPENED_COPY
 from etcdpilot.console.selecting.cluster_selection import NoClusterFile, select_cluster
-from etcdpilot.console.selecting.endpoints import ClusterOptions
+from etcdpilot.console.selecting.endpoint_selection import ClusterOptions
 from etcdpilot.console.selecting.invocation import Callback, Invocation
 from etcdpilot.console.text import clean
 from etcdpilot.files.atomic_writes import NO_ROOM
-from etcdpilot.libs.snapshot.values import Manifest
+from etcdpilot.libs.snapshot.snapshot_values import Manifest
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import EtcdpilotError, Refused, SpecError
-from etcdpilot.model.reports.kept_copies import split_name
-from etcdpilot.model.spec.cluster import ClientAccess
+from etcdpilot.model.reports.unused_data import split_name
+from etcdpilot.model.spec.cluster_spec import ClientAccess
 from etcdpilot.workflows.context.backup_stores import LOCAL_STORE, keyring_of, store_of
 from etcdpilot.workflows.context.cluster import Cluster
 
 if TYPE_CHECKING:
-    from etcdpilot.backups.interface import SnapshotStore, StoredFile
     from etcdpilot.backups.keyring import Keyring
     from etcdpilot.backups.plain_snapshot import BackupInput
+    from etcdpilot.backups.store_interface import SnapshotStore, StoredFile
     from etcdpilot.libs.snapshot.bbolt import BoltFile
     from etcdpilot.model.reports.member_snapshots import MemberSnapshot
 
@@ -158,7 +158,7 @@ def empty_state(notice: str) -> Path:
 
 def names_in(store: SnapshotStore) -> list[str]:
     """List the clusters that have backups there. The caller may be in an event loop."""
-    from etcdpilot.backups.interface import NAME, NotThere
+    from etcdpilot.backups.store_interface import NAME, NotThere
 
     files: tuple[StoredFile, ...] = ()
     with ThreadPoolExecutor(1) as thread, suppress(NotThere):

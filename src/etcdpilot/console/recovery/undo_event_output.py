@@ -24,8 +24,8 @@ from etcdpilot.libs.identifiers import as_hex
 from etcdpilot.model.errors import EtcdpilotError
 from etcdpilot.model.knowledge import known_values
 from etcdpilot.model.reports.copies import UNREAD, DataCopy
-from etcdpilot.model.reports.kept_copies import KeptPlace, split_name
 from etcdpilot.model.reports.undo_events import EventKind, UndoEvent, corrections_of, events_of
+from etcdpilot.model.reports.unused_data import KeptPlace, split_name
 from etcdpilot.model.sentences import listed
 from etcdpilot.model.state.installed import InstalledMember
 from etcdpilot.model.state.restore_record import GivenUpCopy

@@ -6,9 +6,9 @@ import re
 from copy import replace
 from pathlib import Path
 
-from etcdpilot.console.advice import repeat_only_options
-from etcdpilot.console.selecting.endpoints import ClusterOptions
+from etcdpilot.console.selecting.endpoint_selection import ClusterOptions
 from etcdpilot.console.selecting.invocation import Invocation
+from etcdpilot.console.shown_advice import repeat_only_options
 from etcdpilot.etcd.cluster_connection import ClientConfig
 from etcdpilot.hosts.data_directory.member_data import MemberData
 from etcdpilot.hosts.foreign.this_machine import LocalMachine
@@ -17,11 +17,11 @@ from etcdpilot.model.errors import Refused, SpecError
 from etcdpilot.model.reports.starts import MemberLocation
 from etcdpilot.model.state.installed import InstalledMember, LogSource, manager_of
 from etcdpilot.observing.installed.own_machine import find_own_containers, find_own_etcds
-from etcdpilot.workflows.change.failed_starts import locate_member
+from etcdpilot.workflows.change.member_locations import locate_member
 from etcdpilot.workflows.repair.foreign.foreign_members import OWN_FILE, is_ours
 from etcdpilot.workflows.repair.foreign.stopped_data import StoppedByUser, repair_stopped
-from etcdpilot.workflows.repair.interface import RepairRun
-from etcdpilot.workflows.repair.rebuild.new_cluster import AGAIN
+from etcdpilot.workflows.repair.rebuild.rebuilt_cluster import AGAIN
+from etcdpilot.workflows.repair.repair_interface import RepairRun
 
 
 def repair_directory(

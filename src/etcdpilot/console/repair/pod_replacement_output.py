@@ -10,7 +10,7 @@ from etcdpilot.model.spec.pod_manager import InPods
 from etcdpilot.workflows.context.cluster import Cluster
 from etcdpilot.workflows.members.adoption_options import AdoptionOptions
 from etcdpilot.workflows.repair.foreign.pod_replacement import replace_pod
-from etcdpilot.workflows.repair.interface import RepairRun
+from etcdpilot.workflows.repair.repair_interface import RepairRun
 
 
 class ReplacementTerminal(RepairTerminal):

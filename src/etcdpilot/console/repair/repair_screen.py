@@ -10,13 +10,13 @@ from copy import replace
 from dataclasses import dataclass, field
 from typing import ClassVar
 
-from etcdpilot.console.advice import say
 from etcdpilot.console.changing import plan_output
 from etcdpilot.console.changing.dialog import Terminal, ignoring_closed_output
 from etcdpilot.console.loss_output import cause_lines, consequence_texts, copies_text
 from etcdpilot.console.recovery.copy_table import USED, CopyTable
 from etcdpilot.console.recovery.recoveries import comparison_text, decisive_rows, is_unremarkable
 from etcdpilot.console.repair.activity_line import CHECKING, Heartbeat
+from etcdpilot.console.shown_advice import say
 from etcdpilot.console.text import clean, marked, wrapped
 from etcdpilot.model.errors import ClusterFailed
 from etcdpilot.model.losses import DataTrouble, LossReport

@@ -8,11 +8,11 @@ from typing import Any
 from msgspec.structs import asdict
 
 from etcdpilot.console import error_output
-from etcdpilot.console.advice import selection
 from etcdpilot.console.changing.way_back_output import way_back_document, way_back_text
 from etcdpilot.console.documents import finding_document, plan_document
 from etcdpilot.console.loss_output import loss_document
 from etcdpilot.console.recovery.restore_dialog import RestoreOutcome, tasks_text
+from etcdpilot.console.shown_advice import selection
 from etcdpilot.console.text import clean, marked, wrapped
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.advice_json import remedy_fields

@@ -13,7 +13,6 @@ from typing import TYPE_CHECKING
 import click
 
 from etcdpilot.backups.plain_snapshot import BackupInput
-from etcdpilot.console.advice import selection
 from etcdpilot.console.changing.dialog import ask, confirm, confirm_steps, prompting, steps_of
 from etcdpilot.console.changing.terminal_changes import format_for
 from etcdpilot.console.documents import dump
@@ -23,8 +22,9 @@ from etcdpilot.console.recovery.restore_dialog import RestoreOutcome, after_text
 from etcdpilot.console.recovery.store_selection import Finder
 from etcdpilot.console.repair import repair_summary
 from etcdpilot.console.repair.repair_screen import PlanPrinter, RepairScreen
-from etcdpilot.console.selecting import endpoints
+from etcdpilot.console.selecting import endpoint_selection
 from etcdpilot.console.selecting.invocation import Invocation
+from etcdpilot.console.shown_advice import selection
 from etcdpilot.console.text import indented, wrapped
 from etcdpilot.model.advice import Advice, Command, Remedy
 from etcdpilot.model.code_names import CHANGE_DECLINED
@@ -35,7 +35,7 @@ from etcdpilot.model.next_step import NEW_HOST, REPAIR, ManualTask, Option, Ques
 from etcdpilot.model.plans.plans import Plan
 from etcdpilot.model.reports.copies import DataCopy
 from etcdpilot.model.selection import Selection
-from etcdpilot.workflows.change.interface import Dialog
+from etcdpilot.workflows.change.change_interface import Dialog
 from etcdpilot.workflows.context.cluster import Cluster
 from etcdpilot.workflows.repair.report import RepairReport
 
@@ -65,12 +65,12 @@ class RepairTerminal:
     def select(self, file: str | None) -> Iterator[Cluster]:
         """Find the cluster again: by the user's options, or by the cluster file of an adoption."""
         if file is not None:
-            login = endpoints.ClusterOptions(user=self.call.external.user)
+            login = endpoint_selection.ClusterOptions(user=self.call.external.user)
             self.call = replace(self.call, file=file, state=None, external=login)
         # The files that were read over SSH last as long as their context.
         ctx = click.get_current_context()
-        ctx.meta.pop(endpoints.ON_HOSTS, None)
-        ctx.meta.pop(endpoints.IN_PODS, None)
+        ctx.meta.pop(endpoint_selection.ON_HOSTS, None)
+        ctx.meta.pop(endpoint_selection.IN_PODS, None)
         with click.Context(ctx.command, ctx.parent, ctx.info_name):
             cluster = self.call.choose_cluster()
             if file is None:
@@ -135,7 +135,7 @@ class RepairTerminal:
 
     def show_restored(self, cluster: Cluster) -> None:
         """Keep the outcome of a restore, and its tasks for the user, for the summary."""
-        from etcdpilot.workflows.backup.restore import completed_restore
+        from etcdpilot.workflows.backup.snapshot_restore import completed_restore
 
         restore = completed_restore(cluster.state)
         if self.call.wants_json:

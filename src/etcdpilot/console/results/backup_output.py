@@ -13,8 +13,8 @@ from typing import TYPE_CHECKING, Any
 from msgspec import Struct
 
 from etcdpilot.backups.lineage import timeline_of
-from etcdpilot.console.advice import shown
 from etcdpilot.console.documents import fields_of, line, plain
+from etcdpilot.console.shown_advice import shown
 from etcdpilot.console.text import clean, columns, mark, printable
 from etcdpilot.libs.key_value import KeyValue
 from etcdpilot.libs.prefixes import PrefixSize
@@ -27,9 +27,15 @@ from etcdpilot.libs.snapshot.snapshot_diff import (
     differences,
     table_differences,
 )
+from etcdpilot.libs.snapshot.snapshot_values import (
+    V2_ENDING,
+    KeysCompared,
+    Manifest,
+    V2Copy,
+    Verdict,
+)
 from etcdpilot.libs.snapshot.table_values import Tables
 from etcdpilot.libs.snapshot.tables import read_tables
-from etcdpilot.libs.snapshot.values import V2_ENDING, KeysCompared, Manifest, V2Copy, Verdict
 from etcdpilot.model.errors import SpecError
 from etcdpilot.model.sentences import text_or_none
 from etcdpilot.model.units import plural, size, time_text

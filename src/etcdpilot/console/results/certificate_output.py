@@ -7,8 +7,8 @@ from typing import Any
 
 import click
 
-from etcdpilot.console.advice import selection, shown
 from etcdpilot.console.documents import fields_of
+from etcdpilot.console.shown_advice import selection, shown
 from etcdpilot.console.text import clean, columns, mark, marked, more_about
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.advice_json import remedy_fields

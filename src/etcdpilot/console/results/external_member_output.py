@@ -6,8 +6,8 @@ from typing import Any
 
 from msgspec import Struct
 
-from etcdpilot.console.advice import shown
 from etcdpilot.console.findings.status_output import summary
+from etcdpilot.console.shown_advice import shown
 from etcdpilot.diagnosing.wording.option_edits import change_options
 from etcdpilot.libs.identifiers import plain_hex
 from etcdpilot.model.addresses import MemberUrl, is_address

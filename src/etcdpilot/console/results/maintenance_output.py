@@ -6,14 +6,14 @@ from typing import Any
 
 import click
 
-from etcdpilot.console.advice import selection, shown
 from etcdpilot.console.documents import fields_of
+from etcdpilot.console.shown_advice import selection, shown
 from etcdpilot.console.text import clean, indented, mark, wrapped
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.advice_json import remedy_fields
 from etcdpilot.model.code_names import KEYS_DELETED
 from etcdpilot.model.reports.health_answers import Health
-from etcdpilot.model.reports.maintenance import (
+from etcdpilot.model.reports.upkeep_tasks import (
     EVERY_RUN,
     AcceptedWarning,
     OpenProblem,

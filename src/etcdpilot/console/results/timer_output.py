@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING
 import click
 
 from etcdpilot.console import documents
-from etcdpilot.console.advice import say
+from etcdpilot.console.shown_advice import say
 from etcdpilot.console.text import mark
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.workflows.doctor.timer_probes import AFTER_FAILED_TEST, about_namesake

@@ -8,7 +8,7 @@ from collections.abc import Callable, Coroutine
 from functools import partial
 from typing import TYPE_CHECKING, Any
 
-from etcdpilot.console.selecting.endpoints import opened
+from etcdpilot.console.selecting.endpoint_selection import opened
 from etcdpilot.console.selecting.invocation import Invocation
 from etcdpilot.model.errors import ClusterFailed, EtcdpilotError, HostFailed
 from etcdpilot.model.etcd.comparison import Effort
@@ -44,7 +44,7 @@ async def look_at_status(cluster: Cluster) -> Status:
 
 
 async def judge_status(cluster: Cluster, meanwhile: Callable[[Status], None]) -> Status:
-    from etcdpilot.workflows.repair.advice import advised_status
+    from etcdpilot.workflows.repair.advised_step import advised_status
 
     async with opened(cluster, as_it_serves=True, needs_members=False, warns=False) as context:
         return await advised_status(cluster, context, meanwhile)
@@ -93,7 +93,7 @@ async def look_at_cluster(
             found = await diagnose(context, depth, earlier, effort=effort)
             if not found.is_bad:
                 return found
-            from etcdpilot.workflows.repair.advice import with_next_step
+            from etcdpilot.workflows.repair.advised_step import with_next_step
 
             return await with_next_step(cluster, context, found)
     except (EtcdpilotError, OSError) as error:

@@ -7,14 +7,14 @@ from pathlib import Path
 
 from click import get_current_context
 
-from etcdpilot.console.advice import say, select
+from etcdpilot.console.shown_advice import say, select
 from etcdpilot.files.permissions import user_name
 from etcdpilot.files.user_files import folder_of
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import EtcdpilotError, Problem, SpecError
 from etcdpilot.model.selection import Selection
 from etcdpilot.model.sentences import clean
-from etcdpilot.model.spec.cluster import ClusterSpec
+from etcdpilot.model.spec.cluster_spec import ClusterSpec
 from etcdpilot.model.spec.interfaces import unread, with_addresses
 from etcdpilot.state.directory import state_root
 from etcdpilot.state.records import ADDRESSES, IDENTITY
@@ -40,7 +40,7 @@ def select_cluster(file: str | None, state: str | None, *, needs_hosts: bool = T
     """Find and read the cluster file. Raises SpecError if there is none, or if there are several to
     choose from. Raises Refused if the command `needs_hosts`, but etcdpilot does not manage them."""
     if file and file.startswith(RESOURCE) and not Path(file).exists():
-        from etcdpilot.workflows.context.resources import select_resource
+        from etcdpilot.workflows.context.operated_clusters import select_resource
 
         needs_spec = get_current_context().info_name in ("plan", "apply")
         name, chosen = select_resource(file, None if needs_spec else partial(say, err=True))

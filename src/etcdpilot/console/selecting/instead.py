@@ -6,7 +6,7 @@ from pathlib import Path
 from etcdpilot.etcd.endpoints import Endpoint
 from etcdpilot.model.advice import Act, Command, Remedy, mention
 from etcdpilot.model.errors import Refused, SpecError
-from etcdpilot.model.spec.cluster import ClientAccess
+from etcdpilot.model.spec.cluster_spec import ClientAccess
 from etcdpilot.model.spec.managers import BEFORE_REBOOT, Manager
 from etcdpilot.model.state.adoptable import with_hosts
 from etcdpilot.model.state.installed import manager_of

@@ -10,16 +10,16 @@ from typing import Any
 import click
 from msgspec import Struct
 
-from etcdpilot.console.advice import FOR_PROGRAM, say, shown, ssh_option
 from etcdpilot.console.groups import flag
 from etcdpilot.console.selecting.cluster_selection import LOCAL_FOLDER, select_cluster
-from etcdpilot.console.selecting.endpoints import (
+from etcdpilot.console.selecting.endpoint_selection import (
     PASSWORD,
     ClusterOptions,
     choose_cluster,
     split,
     with_options,
 )
+from etcdpilot.console.shown_advice import FOR_PROGRAM, say, shown, ssh_option
 from etcdpilot.model.advice import Advice
 from etcdpilot.model.selection import HostsAsked, PodsAsked
 from etcdpilot.workflows.context.cluster import Cluster

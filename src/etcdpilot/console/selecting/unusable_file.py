@@ -7,7 +7,7 @@ from etcdpilot.files.user_files import folder_of
 from etcdpilot.model.addresses import bracketed, is_own_machine
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import EtcdpilotError
-from etcdpilot.model.spec.cluster import MemberSpec
+from etcdpilot.model.spec.cluster_spec import MemberSpec
 from etcdpilot.state.directory import StateFolder, state_root
 from etcdpilot.state.records import CLIENT_CA, MACHINES, OPERATOR_CERTIFICATE, OPERATOR_KEY
 from etcdpilot.workflows.context.machines import machines_in

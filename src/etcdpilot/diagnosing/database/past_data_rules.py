@@ -34,7 +34,7 @@ from etcdpilot.model.state.member_state import majority
 from etcdpilot.model.units import time_text
 
 if TYPE_CHECKING:
-    from etcdpilot.model.spec.backups import BackupMark
+    from etcdpilot.model.spec.backup_settings import BackupMark
 
 
 # Until a person has chosen one history, nobody can say what the cluster lacks.

@@ -17,7 +17,7 @@ from etcdpilot.model.reports.member_blocks import (
     RecentChange,
     UnlikeSetting,
 )
-from etcdpilot.model.reports.pods import PodCondition, PodReport, PodsEvidence
+from etcdpilot.model.reports.pod_conditions import PodCondition, PodReport, PodsEvidence
 from etcdpilot.model.units import size
 
 POD_STATES = {

@@ -25,7 +25,7 @@ from etcdpilot.model.findings import Finding, Severity
 from etcdpilot.model.knowledge import Known, Unknown
 from etcdpilot.model.reports.evidence import ClusterEvidence
 from etcdpilot.model.reports.handshakes import HandshakeOutcome
-from etcdpilot.model.reports.pods import PodCondition, PodReport, PodsEvidence
+from etcdpilot.model.reports.pod_conditions import PodCondition, PodReport, PodsEvidence
 from etcdpilot.model.reports.starts import Crash, LogReport, StartFault
 from etcdpilot.model.sentences import listed
 from etcdpilot.model.spec.managers import OF_KUBELET

@@ -26,14 +26,14 @@ from etcdpilot.model.code_names import (
 )
 from etcdpilot.model.findings import Finding, HealthQuestion, Severity
 from etcdpilot.model.knowledge import Known
-from etcdpilot.model.plans.pod_claims import KEEP_DISK, check_of_volumes
+from etcdpilot.model.plans.deleted_claims import KEEP_DISK, check_of_volumes
 from etcdpilot.model.reports.evidence import ClusterEvidence
 from etcdpilot.model.reports.judged_advice import AdvisedCluster
-from etcdpilot.model.reports.pods import PodReport, PodsEvidence, Unreadiness
+from etcdpilot.model.reports.pod_conditions import PodReport, PodsEvidence, Unreadiness
 from etcdpilot.model.sentences import listed, quoted
 from etcdpilot.model.spec.managers import BACKUP_FIRST
 from etcdpilot.model.spec.pod_manager import InPods, MemberVolume, helm_values
-from etcdpilot.platforms.registry import platform_of
+from etcdpilot.platforms.platform_registry import platform_of
 
 # Without a readiness probe, a rollout does not wait until a member has joined the others again.
 SETTLING_SECONDS = 30

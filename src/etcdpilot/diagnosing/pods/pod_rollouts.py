@@ -4,7 +4,7 @@ import re
 from collections.abc import Collection
 
 from etcdpilot.model.advice import Act, Remedy
-from etcdpilot.model.reports.pods import PodsEvidence
+from etcdpilot.model.reports.pod_conditions import PodsEvidence
 
 TAG = re.compile(r"(?:^|:v?)3\.(\d+)")
 

@@ -11,12 +11,12 @@ from etcdpilot.model.etcd.capabilities import Capability
 from etcdpilot.model.etcd.comparison import TOO_LARGE
 from etcdpilot.model.etcd.releases import CHECKED_ON, FRESH_FOR
 from etcdpilot.model.knowledge import Unknown
-from etcdpilot.model.reports.backups import HashResult
 from etcdpilot.model.reports.evidence import NOT_ASKED, ClusterEvidence, MemberEvidence
+from etcdpilot.model.reports.known_backups import HashResult
 from etcdpilot.model.reports.member_snapshots import Checksum
 from etcdpilot.model.sentences import listed
-from etcdpilot.model.spec.backups import LastBackup
-from etcdpilot.model.spec.cluster import ClusterSpec
+from etcdpilot.model.spec.backup_settings import LastBackup
+from etcdpilot.model.spec.cluster_spec import ClusterSpec
 
 
 def gaps(evidence: ClusterEvidence) -> Iterator[Advice]:

@@ -36,10 +36,10 @@ from etcdpilot.model.code_names import (
 from etcdpilot.model.etcd.comparison import TOO_LARGE, comparable
 from etcdpilot.model.findings import Finding, HealthQuestion
 from etcdpilot.model.knowledge import Unknown
-from etcdpilot.model.reports.backups import HashCheck, HashResult
 from etcdpilot.model.reports.evidence import ClusterEvidence
 from etcdpilot.model.reports.health_answers import HealthAnswer, HealthAnswers, Reply, against
 from etcdpilot.model.reports.histories import digests_in
+from etcdpilot.model.reports.known_backups import HashCheck, HashResult
 from etcdpilot.model.reports.member_snapshots import Checksum, MemberSnapshot, SnapshotOrigin
 from etcdpilot.model.sentences import listed
 from etcdpilot.model.state.member_state import described

@@ -55,7 +55,7 @@ from etcdpilot.model.knowledge import Unknown
 from etcdpilot.model.next_step import ending_with_repair
 from etcdpilot.model.reports.diagnosis import Diagnosis
 from etcdpilot.model.reports.evidence import ClusterEvidence
-from etcdpilot.model.reports.maintenance import Outcome, SkippedCheck, Task, TaskResult, Trouble
+from etcdpilot.model.reports.upkeep_tasks import Outcome, SkippedCheck, Task, TaskResult, Trouble
 from etcdpilot.model.sentences import listed
 
 # The findings that need each kind of evidence, by the beginning of their codes.

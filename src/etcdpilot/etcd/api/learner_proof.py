@@ -6,8 +6,8 @@ import asyncio
 from typing import NoReturn
 
 from etcdpilot.etcd import etcd_pb2 as pb
+from etcdpilot.etcd.call_errors import EtcdError, Unsupported
 from etcdpilot.etcd.endpoints import Endpoint
-from etcdpilot.etcd.errors import EtcdError, Unsupported
 from etcdpilot.etcd.transport.calls import Calls
 from etcdpilot.etcd.transport.joined_members import LIMIT_SECONDS, endpoints_of
 from etcdpilot.etcd.transport.methods import MEMBER_ADD, MEMBER_LIST_LOCAL, MEMBER_REMOVE, STATUS

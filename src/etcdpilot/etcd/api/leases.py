@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Protocol
 import grpc.aio
 
 from etcdpilot.etcd import etcd_pb2 as pb
-from etcdpilot.etcd.errors import EtcdError, Unavailable
+from etcdpilot.etcd.call_errors import EtcdError, Unavailable
 from etcdpilot.etcd.keys import HasLeaseId, lease_id
 from etcdpilot.etcd.transport.calls import (
     Calls,

@@ -13,7 +13,7 @@ from contextlib import asynccontextmanager
 from itertools import takewhile
 
 from etcdpilot.etcd import etcd_pb2 as pb
-from etcdpilot.etcd.errors import Compacted, Unavailable
+from etcdpilot.etcd.call_errors import Compacted, Unavailable
 from etcdpilot.etcd.keys import END_OF_KEYS, prefix_end
 from etcdpilot.etcd.transport.calls import Part
 from etcdpilot.etcd.transport.methods import RANGE, RANGE_LOCAL

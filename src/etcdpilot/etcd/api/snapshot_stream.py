@@ -18,7 +18,7 @@ import grpc
 from msgspec import Struct
 
 from etcdpilot.etcd import etcd_pb2 as pb
-from etcdpilot.etcd.errors import Failure, SnapshotBroken
+from etcdpilot.etcd.call_errors import Failure, SnapshotBroken
 from etcdpilot.etcd.transport.calls import Calls, failure_of
 from etcdpilot.etcd.transport.connections import Connection
 from etcdpilot.etcd.transport.failures import FailureMeaning, TryFailed, classify_failure, error_of

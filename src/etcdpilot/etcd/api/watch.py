@@ -27,8 +27,8 @@ from etcdpilot.etcd import etcd_pb2 as pb
 from etcdpilot.etcd.api.leases import now
 from etcdpilot.etcd.api.watch_backlog import WatchBacklog
 from etcdpilot.etcd.api.watch_history import READ_AGAIN, Recheck, WatchedHistory
+from etcdpilot.etcd.call_errors import Compacted, EtcdError, Failure, Unavailable
 from etcdpilot.etcd.endpoints import Endpoint
-from etcdpilot.etcd.errors import Compacted, EtcdError, Failure, Unavailable
 from etcdpilot.etcd.transport.calls import Calls, cancel_and_wait
 from etcdpilot.etcd.transport.connections import Connection
 from etcdpilot.etcd.transport.failures import FailureMeaning, TryFailed, classify_failure, error_of

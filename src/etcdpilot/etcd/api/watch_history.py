@@ -19,7 +19,7 @@ from msgspec import Struct
 from etcdpilot.etcd import etcd_pb2 as pb
 from etcdpilot.etcd.api.leases import now
 from etcdpilot.etcd.api.txn import SortBy, set_order
-from etcdpilot.etcd.errors import Compacted, EtcdError, Rejected
+from etcdpilot.etcd.call_errors import Compacted, EtcdError, Rejected
 from etcdpilot.etcd.transport.calls import Calls
 from etcdpilot.etcd.transport.methods import RANGE, RANGE_LOCAL, STATUS, WATCH
 

@@ -8,13 +8,13 @@ from typing import TYPE_CHECKING
 import grpc.aio
 
 from etcdpilot.etcd import etcd_pb2 as pb
-from etcdpilot.etcd.errors import Compacted, Failure
+from etcdpilot.etcd.call_errors import Compacted, Failure
 from etcdpilot.etcd.keys import key_range
 from etcdpilot.etcd.transport.failures import TryFailed, error_of
 from etcdpilot.etcd.transport.methods import WATCH
 
 if TYPE_CHECKING:
-    from etcdpilot.etcd.client import CoreClient
+    from etcdpilot.etcd.core_client import CoreClient
 
 
 async def answers_from(

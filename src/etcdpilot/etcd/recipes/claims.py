@@ -17,8 +17,15 @@ from typing import TYPE_CHECKING
 from etcdpilot.etcd.api.leases import KeptLease, now
 from etcdpilot.etcd.api.txn import Get, If, Put, SortBy
 from etcdpilot.etcd.api.watch import after_read
-from etcdpilot.etcd.client import CoreClient
-from etcdpilot.etcd.errors import Compacted, Lost, NotFound, Rejected, Unavailable, UnknownOutcome
+from etcdpilot.etcd.call_errors import (
+    Compacted,
+    Lost,
+    NotFound,
+    Rejected,
+    Unavailable,
+    UnknownOutcome,
+)
+from etcdpilot.etcd.core_client import CoreClient
 from etcdpilot.etcd.keys import queue_of
 from etcdpilot.libs.key_value import KeyValue
 from etcdpilot.model.etcd.answers import RangeResult

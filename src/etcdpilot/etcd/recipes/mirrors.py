@@ -10,8 +10,8 @@ from contextlib import aclosing
 
 from etcdpilot.etcd.api.leases import now
 from etcdpilot.etcd.api.watch import Watcher, after_read
-from etcdpilot.etcd.client import CoreClient
-from etcdpilot.etcd.errors import Denied, EtcdError
+from etcdpilot.etcd.call_errors import Denied, EtcdError
+from etcdpilot.etcd.core_client import CoreClient
 from etcdpilot.etcd.keys import queue_of
 from etcdpilot.etcd.transport.calls import cancel_and_wait
 from etcdpilot.libs.key_value import KeyValue

@@ -9,8 +9,8 @@ from contextlib import asynccontextmanager, suppress
 
 from etcdpilot.etcd.api.leases import KeptLease, now
 from etcdpilot.etcd.api.txn import If, Put
-from etcdpilot.etcd.client import CoreClient
-from etcdpilot.etcd.errors import Denied, EtcdError, Unavailable, UnknownOutcome
+from etcdpilot.etcd.call_errors import Denied, EtcdError, Unavailable, UnknownOutcome
+from etcdpilot.etcd.core_client import CoreClient
 from etcdpilot.etcd.recipes.claims import CancelWhen, until_deleted
 from etcdpilot.etcd.transport.calls import cancel_and_wait
 

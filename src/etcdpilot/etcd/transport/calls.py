@@ -19,8 +19,8 @@ import grpc.aio
 from google.protobuf.message import Message
 
 from etcdpilot.etcd import etcd_pb2 as pb
+from etcdpilot.etcd.call_errors import EtcdError, Failure, NotFound, Unavailable
 from etcdpilot.etcd.endpoints import Endpoint
-from etcdpilot.etcd.errors import EtcdError, Failure, NotFound, Unavailable
 from etcdpilot.etcd.transport import dialer
 from etcdpilot.etcd.transport.connection_problems import (
     hanging,
@@ -222,7 +222,7 @@ class Calls:
         repeat: bool = False,
     ) -> Answer:
         """Send a request and return the answer, within `timeout` seconds including retries.
-        `repeat`: this request may be carried out twice. Raises the errors of errors.py."""
+        `repeat`: this request may be carried out twice. Raises an `EtcdError`."""
         limit = self.timeout if timeout is None else timeout
         deadline = asyncio.get_running_loop().time() + limit
         repeatable = repeat or method.repeatable

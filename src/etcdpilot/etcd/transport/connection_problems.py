@@ -12,8 +12,8 @@ from contextlib import suppress
 from copy import replace
 
 from etcdpilot.etcd import etcd_pb2 as pb
+from etcdpilot.etcd.call_errors import Failure, TlsProblem
 from etcdpilot.etcd.endpoints import HTTP2_GREETING, Endpoint
-from etcdpilot.etcd.errors import Failure, TlsProblem
 from etcdpilot.etcd.transport import dialer
 from etcdpilot.etcd.transport.channels import Tls
 from etcdpilot.etcd.transport.failures import TryFailed

@@ -14,8 +14,8 @@ import grpc
 import grpc.aio
 from google.protobuf.message import Message
 
+from etcdpilot.etcd.call_errors import Failure
 from etcdpilot.etcd.endpoints import Endpoint
-from etcdpilot.etcd.errors import Failure
 from etcdpilot.etcd.transport.channels import Tls, open_channel, open_plain_channel, tls_for
 from etcdpilot.etcd.transport.connection_problems import find_connection_problem, hanging, not_sent
 from etcdpilot.etcd.transport.methods import CallKind, RpcMethod

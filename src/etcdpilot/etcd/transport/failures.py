@@ -10,8 +10,8 @@ from __future__ import annotations
 from collections.abc import Iterable
 from enum import Enum
 
-from etcdpilot.etcd import errors
-from etcdpilot.etcd.errors import Failure
+from etcdpilot.etcd import call_errors
+from etcdpilot.etcd.call_errors import Failure
 from etcdpilot.model.advice import Advice, Command, Remedy
 from etcdpilot.model.unreachable import NoAnswer
 
@@ -78,7 +78,7 @@ ANSWERED = frozenset(
 CUT_OFF = ("stream removed", "http2 header", "no status", "context deadline", "context canceled")
 
 
-def is_answer_lost(error: errors.EtcdError) -> bool:
+def is_answer_lost(error: call_errors.EtcdError) -> bool:
     """Tell whether a member may still work on the call: it was sent, and no result came back."""
     return any(
         each.code != "UNKNOWN" or any(text in each.text.lower() for text in CUT_OFF)
@@ -87,7 +87,7 @@ def is_answer_lost(error: errors.EtcdError) -> bool:
     )
 
 
-def classify_failure(failure: errors.Failure) -> FailureMeaning:
+def classify_failure(failure: call_errors.Failure) -> FailureMeaning:
     """What this attempt proves about the call."""
     if not failure.sent or _says(failure, LOST_BEFORE) or _says(failure, NOT_PROPOSED):
         return FailureMeaning.NOT_DONE
@@ -100,11 +100,11 @@ def classify_failure(failure: errors.Failure) -> FailureMeaning:
 
 def error_of(
     call: str,
-    failures: tuple[errors.Failure, ...],
+    failures: tuple[call_errors.Failure, ...],
     *,
     changes_something: bool,
     request: object = None,
-) -> errors.EtcdError:
+) -> call_errors.EtcdError:
     """The error for a call whose last attempt failed. `changes_something` is False for reads:
     without an answer, they are Unavailable instead of UnknownOutcome."""
     if classify_failure(failures[-1]) in (FailureMeaning.REJECTED, FailureMeaning.LOG_IN):
@@ -112,7 +112,7 @@ def error_of(
     # Any of the attempts may have been carried out, not only the last one.
     unknown = [each for each in failures if classify_failure(each) is FailureMeaning.UNKNOWN]
     if changes_something and unknown:
-        return errors.UnknownOutcome(
+        return call_errors.UnknownOutcome(
             call,
             f"It is unknown whether {call} was carried out.",
             *_latest_of_each_endpoint(unknown),
@@ -121,55 +121,59 @@ def error_of(
     return _unavailable(call, failures)
 
 
-def require_not_done(call: str, failures: Iterable[errors.Failure], last: errors.EtcdError) -> None:
+def require_not_done(
+    call: str, failures: Iterable[call_errors.Failure], last: call_errors.EtcdError
+) -> None:
     """Raise UnknownOutcome if an attempt at this write may have been carried out. A refusal or a
     failed login that ends the retries says nothing about the attempts before it."""
-    if isinstance(last, errors.UnknownOutcome):
+    if isinstance(last, call_errors.UnknownOutcome):
         return
     unknown = tuple(each for each in failures if classify_failure(each) is FailureMeaning.UNKNOWN)
     if unknown:
         raise error_of(call, unknown, changes_something=True) from last
 
 
-def _rejected(call: str, last: errors.Failure, request: object) -> errors.Rejected:
+def _rejected(call: str, last: call_errors.Failure, request: object) -> call_errors.Rejected:
     from etcdpilot.etcd.transport.denials import explain_refusal
 
     what = f"etcd refused {call}: {last.text or last.code}"
     if "has been compacted" in last.text:
-        return errors.Compacted(call, what, last, remedy=_advice(last))
+        return call_errors.Compacted(call, what, last, remedy=_advice(last))
     if "database space exceeded" in last.text:
-        return errors.OutOfSpace(call, what, last, remedy=_advice(last))
+        return call_errors.OutOfSpace(call, what, last, remedy=_advice(last))
     if _says(last, TEMPORARY):
-        return errors.NotYet(call, what, last, remedy=_advice(last))
+        return call_errors.NotYet(call, what, last, remedy=_advice(last))
     # In a call that names no user, the missing one is the CN of the client's certificate.
     is_stranger = "user name not found" in last.text and call not in ABOUT_USERS
     if _says(last, DENIED) or last.code == "PERMISSION_DENIED" or is_stranger:
         what, remedy = explain_refusal(call, last.text, request)
-        return (errors.NoSuchLogin if is_stranger else errors.Denied)(
+        return (call_errors.NoSuchLogin if is_stranger else call_errors.Denied)(
             call, what, last, remedy=remedy
         )
     if last.code == "NOT_FOUND" or last.text.endswith("name not found"):
-        return errors.NotFound(call, what, last)
+        return call_errors.NotFound(call, what, last)
     if last.code == "UNIMPLEMENTED":
-        return errors.Unsupported(
+        return call_errors.Unsupported(
             call, what, last, remedy="The member's version of etcd is too old for this."
         )
-    return errors.Rejected(call, what, last, remedy=_advice(last))
+    return call_errors.Rejected(call, what, last, remedy=_advice(last))
 
 
-def _advice(failure: errors.Failure) -> Advice:
+def _advice(failure: call_errors.Failure) -> Advice:
     from etcdpilot.catalog.lookup import recognise
 
     match = recognise(failure.text)
     return match.entry.todo if match and match.entry.grpc_code else ""
 
 
-def _unavailable(call: str, failures: tuple[errors.Failure, ...]) -> errors.Unavailable:
+def _unavailable(call: str, failures: tuple[call_errors.Failure, ...]) -> call_errors.Unavailable:
     latest = _latest_of_each_endpoint(failures)
     problem = latest[-1].tls
     if problem is not None and all(failure.tls is not None for failure in latest):
-        return errors.TlsFailed(call, "The TLS connection failed.", *latest, remedy=problem.value)
-    return errors.Unavailable(
+        return call_errors.TlsFailed(
+            call, "The TLS connection failed.", *latest, remedy=problem.value
+        )
+    return call_errors.Unavailable(
         call,
         "No member accepted the request."
         if len(latest) > 1
@@ -183,15 +187,17 @@ def _unavailable(call: str, failures: tuple[errors.Failure, ...]) -> errors.Unav
     )
 
 
-def _may_use_tls(failure: errors.Failure) -> bool:
+def _may_use_tls(failure: call_errors.Failure) -> bool:
     return failure.endpoint.startswith("http:") and failure.kind is NoAnswer.CLOSED
 
 
-def _latest_of_each_endpoint(failures: Iterable[errors.Failure]) -> tuple[errors.Failure, ...]:
+def _latest_of_each_endpoint(
+    failures: Iterable[call_errors.Failure],
+) -> tuple[call_errors.Failure, ...]:
     return tuple({failure.endpoint: failure for failure in failures}.values())
 
 
-def _says(failure: errors.Failure, phrases: tuple[str, ...]) -> bool:
+def _says(failure: call_errors.Failure, phrases: tuple[str, ...]) -> bool:
     return any(phrase in failure.text for phrase in phrases)
 
 

@@ -7,8 +7,8 @@ import asyncio
 from contextlib import suppress
 
 from etcdpilot.etcd import etcd_pb2 as pb
+from etcdpilot.etcd.call_errors import EtcdError
 from etcdpilot.etcd.endpoints import Endpoint
-from etcdpilot.etcd.errors import EtcdError
 from etcdpilot.etcd.transport.calls import Calls
 from etcdpilot.etcd.transport.failures import TryFailed
 from etcdpilot.etcd.transport.methods import MEMBER_LIST

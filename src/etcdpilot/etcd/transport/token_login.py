@@ -17,8 +17,8 @@ from contextlib import AsyncExitStack, suppress
 from typing import Any, Protocol
 
 from etcdpilot.etcd import etcd_pb2 as pb
+from etcdpilot.etcd.call_errors import Denied, EtcdError, Rejected
 from etcdpilot.etcd.endpoints import Endpoint
-from etcdpilot.etcd.errors import Denied, EtcdError, Rejected
 from etcdpilot.etcd.transport.methods import AUTHENTICATE, RpcMethod
 
 # A function is called at each login, and returns all that may be right, the most likely first.

@@ -11,7 +11,7 @@ from typing import Any
 
 from msgspec import Struct
 
-from etcdpilot.etcd.client import CoreClient
+from etcdpilot.etcd.core_client import CoreClient
 from etcdpilot.etcd.transport.channels import Tls
 from etcdpilot.etcd.transport.outbound import open_url, outbound_context
 from etcdpilot.etcd.transport.tls_files import read_client_files

@@ -7,9 +7,9 @@ from collections.abc import Callable
 from functools import partial
 from urllib.parse import quote, urlencode
 
+from etcdpilot.etcd.call_errors import Failure, Rejected, Unavailable
 from etcdpilot.etcd.cluster_connection import ClusterConnection
 from etcdpilot.etcd.endpoints import Endpoint
-from etcdpilot.etcd.errors import Failure, Rejected, Unavailable
 from etcdpilot.etcd.http_session import HttpResponse, HttpSession, context_for
 from etcdpilot.model.etcd.v2_api import V2Store
 

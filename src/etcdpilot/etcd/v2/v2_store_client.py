@@ -10,7 +10,7 @@ from collections.abc import Iterator
 from typing import Any
 from urllib.parse import quote, urlencode
 
-from etcdpilot.etcd.errors import Denied, Failure, Rejected, Unavailable
+from etcdpilot.etcd.call_errors import Denied, Failure, Rejected, Unavailable
 from etcdpilot.etcd.http_session import HttpSession
 from etcdpilot.etcd.v2.v2_client import FORM
 from etcdpilot.model.etcd.v2_api import V2Logins, V2Node

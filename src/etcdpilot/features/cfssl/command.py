@@ -19,9 +19,9 @@ from typing import TYPE_CHECKING, Any
 
 import click
 
-from etcdpilot.console.advice import shown
 from etcdpilot.console.groups import Verbs
 from etcdpilot.console.selecting.invocation import together
+from etcdpilot.console.shown_advice import shown
 from etcdpilot.console.text import clean
 from etcdpilot.features.cfssl.cfssl_errors import CfsslError, CommandFailed
 from etcdpilot.files import user_files

@@ -9,8 +9,8 @@ from typing import Protocol
 
 from msgspec import Struct
 
-from etcdpilot.etcd.client import CoreClient
-from etcdpilot.etcd.errors import Compacted
+from etcdpilot.etcd.call_errors import Compacted
+from etcdpilot.etcd.core_client import CoreClient
 from etcdpilot.features.confd.confd_log import ConfdLog
 from etcdpilot.features.confd.confd_settings import ConfdSettings, Resource
 from etcdpilot.features.confd.resource_file import read_resource

@@ -14,13 +14,13 @@ from msgspec.structs import asdict, fields
 from etcdpilot.features.dashboard.ways_back import undoing
 from etcdpilot.model.advice import Advice, Command, Remedy, is_option
 from etcdpilot.model.errors import Refused, SpecError
-from etcdpilot.model.plans.runs import RecordedRun
+from etcdpilot.model.plans.run_records import RecordedRun
 from etcdpilot.model.reports.way_back import can_be_cancelled
 from etcdpilot.model.state.restore_record import Restore
 from etcdpilot.model.state.rotation import RotationPhase
 from etcdpilot.model.steps.space_steps import DefragmentMember
 from etcdpilot.model.steps.steps import RestartMember
-from etcdpilot.workflows.change.interface import Change, Goal
+from etcdpilot.workflows.change.change_interface import Change, Goal
 from etcdpilot.workflows.commands.command_table import open_change
 
 if TYPE_CHECKING:

@@ -10,12 +10,12 @@ from pathlib import Path
 from typing import Protocol
 
 from etcdpilot.backups.catalogue import StoredBackups
-from etcdpilot.backups.interface import SnapshotStore
+from etcdpilot.backups.store_interface import SnapshotStore
 from etcdpilot.backups.store_urls import open_store
 from etcdpilot.backups.verification import backups
 from etcdpilot.console.error_output import unforeseen
 from etcdpilot.console.selecting.cluster_selection import selected_again
-from etcdpilot.console.selecting.endpoints import ClusterOptions, opened
+from etcdpilot.console.selecting.endpoint_selection import ClusterOptions, opened
 from etcdpilot.diagnosing.summary.five_questions import health_answers
 from etcdpilot.diagnosing.summary.status_view import with_change
 from etcdpilot.features.dashboard.history import STEP
@@ -25,26 +25,26 @@ from etcdpilot.features.dashboard.noticed_changes import of_backup, of_certifica
 from etcdpilot.features.dashboard.page_queries import Questions
 from etcdpilot.hosts.concurrency import cancel_all
 from etcdpilot.model.errors import EtcdpilotError, HostFailed, SpecError
-from etcdpilot.model.plans.runs import RecordedRun
+from etcdpilot.model.plans.run_records import RecordedRun
 from etcdpilot.model.reports.certificate_rows import CertificateReport
 from etcdpilot.model.reports.depth import Depth
 from etcdpilot.model.reports.diagnosis import Diagnosis
 from etcdpilot.model.reports.health_answers import Overall
-from etcdpilot.model.reports.maintenance import ProblemList
 from etcdpilot.model.reports.status import Status
+from etcdpilot.model.reports.upkeep_tasks import ProblemList
 from etcdpilot.model.selection import Selection
 from etcdpilot.state.directory import StateFolder
 from etcdpilot.state.records import CLIENT_CA, OPERATOR_CERTIFICATE
 from etcdpilot.state.runs import FOLDER as RUNS
 from etcdpilot.state.runs import read_run
 from etcdpilot.state.store_patience import store_deadline
-from etcdpilot.workflows.change.answers import status_of_cluster
+from etcdpilot.workflows.change.first_answers import status_of_cluster
 from etcdpilot.workflows.context.backup_stores import LOCAL_STORE, store_of
 from etcdpilot.workflows.context.cluster import Cluster
 from etcdpilot.workflows.context.cluster_context import ClusterContext
 from etcdpilot.workflows.doctor.running_change_probe import running_change
 from etcdpilot.workflows.pki import certificate_commands
-from etcdpilot.workflows.repair.advice import with_next_step
+from etcdpilot.workflows.repair.advised_step import with_next_step
 from etcdpilot.workflows.upkeep.current_problems import current_problems
 
 LOOK_SECONDS, IDLE_SECONDS = 0.5, 5.0  # between two looks, with and without an open page

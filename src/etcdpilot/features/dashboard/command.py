@@ -14,11 +14,11 @@ from typing import TYPE_CHECKING
 
 import click
 
-from etcdpilot.console.advice import say
 from etcdpilot.console.groups import flag
 from etcdpilot.console.recovery.store_selection import decrypt_with
-from etcdpilot.console.selecting.endpoints import ClusterOptions, choose_cluster
+from etcdpilot.console.selecting.endpoint_selection import ClusterOptions, choose_cluster
 from etcdpilot.console.selecting.invocation import ENDPOINTS_ONLY, Invocation, shared
+from etcdpilot.console.shown_advice import say
 from etcdpilot.features.dashboard.logins_and_sessions import Logins, free_port, running_server
 from etcdpilot.features.dashboard.news import News
 from etcdpilot.model.advice import Command, Remedy

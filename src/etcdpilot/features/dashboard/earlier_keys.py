@@ -24,8 +24,8 @@ from etcdpilot.backups.replaced_keys import (
 )
 from etcdpilot.backups.verification import snapshot_named
 from etcdpilot.console.recovery.store_selection import opened_snapshot
-from etcdpilot.etcd.client import CoreClient
-from etcdpilot.etcd.errors import Compacted
+from etcdpilot.etcd.call_errors import Compacted
+from etcdpilot.etcd.core_client import CoreClient
 from etcdpilot.features.dashboard.charts import time_of
 from etcdpilot.features.dashboard.pieces import local, some_keys
 from etcdpilot.libs.spooled_list import SpooledList

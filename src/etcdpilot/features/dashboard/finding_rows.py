@@ -17,9 +17,9 @@ from etcdpilot.model.codes.codes import EXPLANATIONS
 from etcdpilot.model.findings import Finding
 from etcdpilot.model.next_step import is_repairable
 from etcdpilot.model.reports.finding_groups import FindingGroup, folded
-from etcdpilot.model.reports.maintenance import OpenProblem, Trouble
 from etcdpilot.model.reports.member_blocks import alike_blocks, block_lines
 from etcdpilot.model.reports.member_blocks import title_of as title_of_blocks
+from etcdpilot.model.reports.upkeep_tasks import OpenProblem, Trouble
 from etcdpilot.model.units import time_text
 
 if TYPE_CHECKING:

@@ -16,8 +16,8 @@ from etcdpilot.features.dashboard.noticed_changes import Happening, of_backup
 from etcdpilot.features.dashboard.pieces import card, local, sign
 from etcdpilot.model.advice import Command
 from etcdpilot.model.etcd.versions import Version
-from etcdpilot.model.plans.runs import OutlinedStep, RecordedRun
-from etcdpilot.model.reports.kept_copies import is_kept_name, short_name
+from etcdpilot.model.plans.run_records import OutlinedStep, RecordedRun
+from etcdpilot.model.reports.unused_data import is_kept_name, short_name
 from etcdpilot.model.sentences import listed
 from etcdpilot.model.units import time_text
 

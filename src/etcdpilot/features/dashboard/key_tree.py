@@ -23,7 +23,7 @@ from etcdpilot.hosts.concurrency import gather_all
 
 if TYPE_CHECKING:
     from etcdpilot.etcd.api.kv import Kv
-    from etcdpilot.etcd.client import CoreClient
+    from etcdpilot.etcd.core_client import CoreClient
     from etcdpilot.model.etcd.answers import RangeResult
 
 MOST = 200  # rows of one page

@@ -29,7 +29,7 @@ from etcdpilot.model.advice import Command
 from etcdpilot.model.errors import EtcdpilotError, SpecError
 
 if TYPE_CHECKING:
-    from etcdpilot.etcd.client import CoreClient
+    from etcdpilot.etcd.core_client import CoreClient
     from etcdpilot.features.dashboard.actions import DashboardAction
     from etcdpilot.features.dashboard.clusters import WatchedCluster
 

@@ -15,7 +15,7 @@ from etcdpilot.model.units import size
 from etcdpilot.pki.authority import CLOCK_TOLERANCE
 
 if TYPE_CHECKING:
-    from etcdpilot.libs.snapshot.values import Manifest
+    from etcdpilot.libs.snapshot.snapshot_values import Manifest
     from etcdpilot.model.reports.certificate_rows import CertificateReport
     from etcdpilot.model.reports.status import MemberRow, Status
     from etcdpilot.model.state.membership import Quorum

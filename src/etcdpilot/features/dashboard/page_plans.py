@@ -26,14 +26,14 @@ from etcdpilot.hosts.concurrency import cancel_all
 from etcdpilot.model.errors import ClusterFailed, EtcdpilotError, StalePlanError
 from etcdpilot.model.plans.events import Event
 from etcdpilot.model.plans.plans import Plan
-from etcdpilot.model.plans.runs import PlanOutline, outline
+from etcdpilot.model.plans.run_records import PlanOutline, outline
 from etcdpilot.model.plans.saved_plans import plan_to_json, without_secrets
 from etcdpilot.model.reports.way_back import WayBack
 from etcdpilot.state.runs import runs
 from etcdpilot.workflows.backup.restore_nonce import new_nonce, reserve_nonce
+from etcdpilot.workflows.change.change_interface import Goal
 from etcdpilot.workflows.change.execute import execute, preview
 from etcdpilot.workflows.change.final_checks import require_complete
-from etcdpilot.workflows.change.interface import Goal
 from etcdpilot.workflows.change.plan_loop import require_no_refusals
 from etcdpilot.workflows.context.cluster_context import ClusterContext
 

@@ -23,7 +23,7 @@ from etcdpilot.console.error_output import unforeseen
 from etcdpilot.console.recovery.copy_table import copy_table
 from etcdpilot.console.recovery.restore_dialog import tasks_after_restore
 from etcdpilot.console.repair.terminal import RepairTerminal
-from etcdpilot.console.selecting.endpoints import ClusterOptions, choose_cluster
+from etcdpilot.console.selecting.endpoint_selection import ClusterOptions, choose_cluster
 from etcdpilot.console.selecting.invocation import Invocation
 from etcdpilot.features.dashboard.repair_log import Entry, Message, RepairLog, Restored, StepResult
 from etcdpilot.libs.prompts import ask_in_own_thread
@@ -36,12 +36,12 @@ from etcdpilot.model.plans.events import Done, Event, Failed, Started, Waiting
 from etcdpilot.model.plans.plans import Plan
 from etcdpilot.model.reports.copies import DataCopy
 from etcdpilot.model.reports.way_back import WayBack
-from etcdpilot.workflows.backup.restore import completed_restore
+from etcdpilot.workflows.backup.snapshot_restore import completed_restore
 from etcdpilot.workflows.context.cluster import Cluster
 from etcdpilot.workflows.context.cluster_context import ClusterContext
 from etcdpilot.workflows.members.adoption_options import AdoptionOptions
-from etcdpilot.workflows.repair.interface import RepairRun
 from etcdpilot.workflows.repair.loop import RepairLoop
+from etcdpilot.workflows.repair.repair_interface import RepairRun
 
 if TYPE_CHECKING:
     from etcdpilot.features.dashboard.clusters import WatchedCluster

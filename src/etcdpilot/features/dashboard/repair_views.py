@@ -28,7 +28,7 @@ from etcdpilot.features.dashboard.repair_log import Message, RepairLog, Restored
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.findings import Finding
 from etcdpilot.model.losses import ListedCopy, LossReport
-from etcdpilot.model.reports.kept_copies import short_name
+from etcdpilot.model.reports.unused_data import short_name
 from etcdpilot.model.reports.way_back import WayBack, advice_for
 from etcdpilot.model.steps.restore_steps import RESCUED
 

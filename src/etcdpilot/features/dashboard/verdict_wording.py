@@ -24,8 +24,8 @@ from etcdpilot.model.units import briefly, plural, size
 if TYPE_CHECKING:
     from etcdpilot.features.dashboard.clusters import WatchedCluster
     from etcdpilot.model.reports.diagnosis import Diagnosis
-    from etcdpilot.model.reports.maintenance import OpenProblem
     from etcdpilot.model.reports.status import Status
+    from etcdpilot.model.reports.upkeep_tasks import OpenProblem
 
 SOON_DAYS = 30
 remembered_forecast = lru_cache(maxsize=32)(forecast_from)  # each page needs it several times

@@ -19,8 +19,8 @@ from etcdpilot.state.directory import StateFolder
 if TYPE_CHECKING:
     from etcdpilot.features.dashboard.clusters import WatchedCluster
     from etcdpilot.model.plans.plans import Plan
-    from etcdpilot.model.plans.runs import RecordedRun
-    from etcdpilot.workflows.change.interface import Change
+    from etcdpilot.model.plans.run_records import RecordedRun
+    from etcdpilot.workflows.change.change_interface import Change
     from etcdpilot.workflows.context.cluster import Cluster
     from etcdpilot.workflows.context.cluster_context import ClusterContext
 
@@ -61,8 +61,8 @@ async def undoing(name: str, cluster: Cluster) -> AsyncIterator[Change]:
         rivals_of,
     )
     from etcdpilot.console.recovery.undo_event_output import history_with_file
-    from etcdpilot.workflows.backup.restore import SnapshotFile, restoring, terms_for
     from etcdpilot.workflows.backup.restore_plans import RestoreOptions
+    from etcdpilot.workflows.backup.snapshot_restore import SnapshotFile, restoring, terms_for
 
     finder = Finder(str(cluster.file), str(cluster.state), None)
     history = await history_with_file(cluster, await selected_copies(finder.call))

@@ -5,9 +5,9 @@ from pathlib import Path
 
 import click
 
-from etcdpilot.console.advice import say
 from etcdpilot.console.groups import Verbs
 from etcdpilot.console.selecting.invocation import DRY_RUN, OUTPUT, Invocation, shared
+from etcdpilot.console.shown_advice import say
 from etcdpilot.console.text import clean
 from etcdpilot.model.addresses import MemberUrl, bracketed
 from etcdpilot.model.advice import Command

@@ -14,7 +14,7 @@ from msgspec import Struct
 
 from etcdpilot.console.groups import flag
 from etcdpilot.console.recovery.store_selection import Finder
-from etcdpilot.console.selecting.endpoints import opened
+from etcdpilot.console.selecting.endpoint_selection import opened
 from etcdpilot.console.selecting.invocation import (
     ENDPOINTS,
     FILE,
@@ -25,15 +25,15 @@ from etcdpilot.console.selecting.invocation import (
 )
 from etcdpilot.console.selecting.tab_completion import complete_backups
 from etcdpilot.console.text import printable
+from etcdpilot.etcd.call_errors import Denied
 from etcdpilot.etcd.cluster_connection import ClusterConnection
-from etcdpilot.etcd.errors import Denied
 from etcdpilot.etcd.transport.denials import KEY_PERMISSIONS
 from etcdpilot.model.advice import Command, Placeholder, Remedy
 from etcdpilot.model.errors import ClusterFailed, EtcdpilotError, SpecError
 from etcdpilot.observing.members.member_status import reconsider_avoided
 
 if TYPE_CHECKING:
-    from etcdpilot.etcd.client import CoreClient
+    from etcdpilot.etcd.core_client import CoreClient
 
 
 SECRETS = flag("--secrets", help="Show the values of Kubernetes' Secrets too.")

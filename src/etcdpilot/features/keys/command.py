@@ -12,11 +12,11 @@ import click
 from msgspec.structs import asdict
 
 from etcdpilot.console import documents as document
-from etcdpilot.console.advice import say
 from etcdpilot.console.groups import Verbs, flag
 from etcdpilot.console.recovery.moment_options import IGNORE_HASH, at_option, one_moment
 from etcdpilot.console.recovery.store_selection import with_keys, with_store
 from etcdpilot.console.selecting.invocation import DRY_RUN, Invocation
+from etcdpilot.console.shown_advice import say
 from etcdpilot.console.text import columns, printable
 from etcdpilot.features.keys.arguments import PREFIX, SECRETS, KeyCluster, of_cluster, only, surplus
 from etcdpilot.features.keys.export_commands import diff, export

@@ -10,8 +10,8 @@ import click
 from etcdpilot.console import documents
 from etcdpilot.console.changing.dialog import confirm, wait_for_answer
 from etcdpilot.console.text import printable
-from etcdpilot.etcd.client import TIMEOUT_SECONDS, CoreClient
-from etcdpilot.etcd.errors import Denied, EtcdError, Unavailable, UnknownOutcome
+from etcdpilot.etcd.call_errors import Denied, EtcdError, Unavailable, UnknownOutcome
+from etcdpilot.etcd.core_client import TIMEOUT_SECONDS, CoreClient
 from etcdpilot.features.keys.arguments import KeyCluster
 from etcdpilot.features.keys.views import key_document
 from etcdpilot.model.advice import Command, Remedy

@@ -12,9 +12,9 @@ from typing import TYPE_CHECKING
 import click
 
 from etcdpilot.console import documents
-from etcdpilot.console.advice import say, warn
 from etcdpilot.console.groups import flag
 from etcdpilot.console.selecting.invocation import DRY_RUN
+from etcdpilot.console.shown_advice import say, warn
 from etcdpilot.console.text import clean
 from etcdpilot.features.keys.arguments import KeyCluster, of_cluster
 from etcdpilot.features.keys.export_commands import API

@@ -9,13 +9,13 @@ import click
 from msgspec import Struct
 
 from etcdpilot.backups.lineage import Lineage, request_running_cluster
-from etcdpilot.console.advice import warn
 from etcdpilot.console.recovery.moment_options import chains_of, snapshot_or_moment
 from etcdpilot.console.recovery.store_selection import opened_snapshot
 from etcdpilot.console.selecting.cluster_selection import NoClusterFile, find_file
+from etcdpilot.console.shown_advice import warn
 from etcdpilot.console.text import clean
-from etcdpilot.etcd.client import CoreClient
-from etcdpilot.etcd.errors import Compacted, Unavailable
+from etcdpilot.etcd.call_errors import Compacted, Unavailable
+from etcdpilot.etcd.core_client import CoreClient
 from etcdpilot.features.keys.arguments import KeyCluster
 from etcdpilot.features.keys.queries import (
     CompactedGap,
@@ -34,7 +34,7 @@ from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import EtcdpilotError, SpecError
 from etcdpilot.model.etcd.answers import Header, WatchEvent
 from etcdpilot.model.moments import PastMoment
-from etcdpilot.model.reports.kept_copies import is_kept_name
+from etcdpilot.model.reports.unused_data import is_kept_name
 from etcdpilot.observing.keys.key_history import oldest_revision
 from etcdpilot.observing.probes.served_records import RecordPages, served_records
 from etcdpilot.workflows.keys.backup_keys import decoded_pages, sorted_keys

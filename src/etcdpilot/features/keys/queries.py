@@ -12,7 +12,7 @@ from msgspec import Struct
 
 from etcdpilot.etcd import etcd_pb2 as pb
 from etcdpilot.etcd.api.range_pages import FIRST_PAGE, Pager
-from etcdpilot.etcd.errors import Compacted
+from etcdpilot.etcd.call_errors import Compacted
 from etcdpilot.etcd.keys import key_range
 from etcdpilot.libs.key_value import KeyValue
 from etcdpilot.model.etcd.answers import Header, WatchEvent
@@ -20,7 +20,7 @@ from etcdpilot.model.reports.progress import DownloadProgress, report
 
 if TYPE_CHECKING:
     from etcdpilot.backups.export_lines import ExportPart
-    from etcdpilot.etcd.client import CoreClient
+    from etcdpilot.etcd.core_client import CoreClient
     from etcdpilot.features.keys.arguments import KeyCluster
     from etcdpilot.features.keys.key_size_tree import Branch
 

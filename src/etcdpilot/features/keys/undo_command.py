@@ -12,12 +12,12 @@ from typing import TYPE_CHECKING
 import click
 
 from etcdpilot.console import documents
-from etcdpilot.console.advice import say
 from etcdpilot.console.conventions import TIMED_OUT
 from etcdpilot.console.groups import SPARES_KUBERNETES, flag
 from etcdpilot.console.recovery.moment_options import IGNORE_HASH, at_option, one_moment
 from etcdpilot.console.recovery.store_selection import key_options, with_keys, with_store
 from etcdpilot.console.selecting.shared_options import TOOLS_FOR_COPIES
+from etcdpilot.console.shown_advice import say
 from etcdpilot.console.text import printable
 from etcdpilot.features.keys.arguments import BACKUP, KeyCluster, of_cluster, only
 from etcdpilot.model.advice import Command, Remedy
@@ -27,7 +27,7 @@ from etcdpilot.model.state.restore_record import REGISTRY_PREFIX
 from etcdpilot.model.units import plural
 
 if TYPE_CHECKING:
-    from etcdpilot.etcd.client import CoreClient
+    from etcdpilot.etcd.core_client import CoreClient
     from etcdpilot.features.keys.past import PastState
     from etcdpilot.workflows.keys.undo_writes import KeyUndo, UndoPlan
 

@@ -6,8 +6,8 @@ from pathlib import Path
 
 from etcdpilot.backups.keyring import Keyring
 from etcdpilot.backups.replaced_keys import ReplacedKeysWriter, collecting_replaced, read_replaced
-from etcdpilot.console.advice import warn
-from etcdpilot.etcd.client import CoreClient
+from etcdpilot.console.shown_advice import warn
+from etcdpilot.etcd.core_client import CoreClient
 from etcdpilot.features.keys.arguments import KeyCluster
 from etcdpilot.features.keys.past import has_cluster_file
 from etcdpilot.libs.identifiers import as_hex

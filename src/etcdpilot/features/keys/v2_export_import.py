@@ -4,8 +4,8 @@ from collections.abc import AsyncIterator
 
 from etcdpilot.backups.export_lines import Line, read_line
 from etcdpilot.backups.v2_backups import below, lines_of_v2, nodes_of
-from etcdpilot.console.advice import warn
-from etcdpilot.console.selecting.endpoints import opened
+from etcdpilot.console.selecting.endpoint_selection import opened
+from etcdpilot.console.shown_advice import warn
 from etcdpilot.etcd.cluster_connection import ClusterConnection
 from etcdpilot.features.keys.arguments import KeyCluster
 from etcdpilot.features.keys.export_files import ExportFile

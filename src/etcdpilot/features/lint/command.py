@@ -10,9 +10,9 @@ from typing import Any
 
 import click
 
-from etcdpilot.console.advice import shown
 from etcdpilot.console.groups import flag
 from etcdpilot.console.selecting.invocation import DRY_RUN, OUTPUT, Invocation, shared
+from etcdpilot.console.shown_advice import shown
 from etcdpilot.console.text import clean, more_about
 from etcdpilot.files.atomic_writes import write_again
 from etcdpilot.files.user_files import as_text, read_bytes

@@ -16,7 +16,7 @@ from msgspec import Struct
 from etcdpilot.backups.verification import backups
 from etcdpilot.console.recovery.store_selection import find_where
 from etcdpilot.console.selecting.cluster_selection import selected_again
-from etcdpilot.console.selecting.endpoints import choose_cluster, opened
+from etcdpilot.console.selecting.endpoint_selection import choose_cluster, opened
 from etcdpilot.console.selecting.invocation import Invocation
 from etcdpilot.console.text import clean
 from etcdpilot.diagnosing import rules
@@ -32,7 +32,7 @@ from etcdpilot.model.reports.certificate_rows import CertificateRow
 from etcdpilot.model.reports.depth import Depth
 from etcdpilot.model.reports.diagnosis import Diagnosis
 from etcdpilot.model.reports.histories import digests_in
-from etcdpilot.model.reports.maintenance import ProblemList
+from etcdpilot.model.reports.upkeep_tasks import ProblemList
 from etcdpilot.state.records import LAST_BACKUP
 from etcdpilot.state.upkeep_notes import record_size
 from etcdpilot.workflows.context.cluster import Cluster

@@ -9,9 +9,8 @@ from typing import TYPE_CHECKING
 
 import click
 
-from etcdpilot.console.advice import say, warn
 from etcdpilot.console.groups import Verbs, flag
-from etcdpilot.console.selecting.endpoints import absolute, from_anywhere, opened
+from etcdpilot.console.selecting.endpoint_selection import absolute, from_anywhere, opened
 from etcdpilot.console.selecting.invocation import (
     DRY_RUN,
     ENDPOINTS_ONLY,
@@ -20,6 +19,7 @@ from etcdpilot.console.selecting.invocation import (
     Invocation,
     shared,
 )
+from etcdpilot.console.shown_advice import say, warn
 from etcdpilot.console.text import wrapped
 from etcdpilot.model.addresses import EXPORTER
 from etcdpilot.model.advice import Command, mention

@@ -9,12 +9,12 @@ from typing import TYPE_CHECKING
 from msgspec import Struct, field
 from prometheus_client.core import GaugeMetricFamily
 
-from etcdpilot.console.advice import shown
+from etcdpilot.console.shown_advice import shown
 from etcdpilot.model.codes.codes import EXPLANATIONS
 from etcdpilot.model.etcd.answers import AlarmType
 from etcdpilot.model.findings import Severity
 from etcdpilot.model.reports.evidence import active_alarms
-from etcdpilot.model.reports.maintenance import ProblemList
+from etcdpilot.model.reports.upkeep_tasks import ProblemList
 from etcdpilot.model.sentences import clean
 
 if TYPE_CHECKING:

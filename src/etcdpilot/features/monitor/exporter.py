@@ -18,7 +18,7 @@ from prometheus_client.core import GaugeMetricFamily
 from prometheus_client.registry import Collector
 
 from etcdpilot.console.selecting.cluster_selection import selected_again
-from etcdpilot.console.selecting.endpoints import opened
+from etcdpilot.console.selecting.endpoint_selection import opened
 from etcdpilot.features.monitor.collector import RepeatedLook, warn
 from etcdpilot.features.monitor.exported_metrics import ClusterLook, metrics_of
 from etcdpilot.features.monitor.scrape_config import (
@@ -37,7 +37,7 @@ from etcdpilot.model.errors import EtcdpilotError, SpecError
 from etcdpilot.model.etcd.answers import MemberEntry
 from etcdpilot.model.reports.progress import ignore, listener
 from etcdpilot.model.selection import Selection
-from etcdpilot.model.spec.cluster import ClusterSpec
+from etcdpilot.model.spec.cluster_spec import ClusterSpec
 from etcdpilot.model.spec.interfaces import is_unread
 from etcdpilot.workflows.change.applied_file import as_applied
 from etcdpilot.workflows.context.cluster import Cluster

@@ -13,7 +13,7 @@ from etcdpilot.model.addresses import MemberUrl, bracketed
 from etcdpilot.model.advice import UNSELECTED, Command, Remedy
 from etcdpilot.model.errors import SpecError
 from etcdpilot.model.selection import Selection
-from etcdpilot.model.spec.cluster import ClusterSpec, MemberSpec
+from etcdpilot.model.spec.cluster_spec import ClusterSpec, MemberSpec
 from etcdpilot.model.spec.interfaces import is_unread
 
 SCRAPE_SECONDS = 15

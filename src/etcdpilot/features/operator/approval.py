@@ -14,7 +14,7 @@ from typing import TYPE_CHECKING, Any
 from msgspec import Struct
 
 from etcdpilot.model.json_values import from_json
-from etcdpilot.model.reports.survivors import RECOVER_QUORUM
+from etcdpilot.model.reports.salvaged_copies import RECOVER_QUORUM
 from etcdpilot.model.spec.upkeep_policy import AutomaticChange
 
 if TYPE_CHECKING:

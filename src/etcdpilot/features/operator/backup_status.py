@@ -7,7 +7,7 @@ from etcdpilot.backups.catalogue import StoredBackups, backups
 from etcdpilot.etcd.transport.probe_deadlines import scaled
 from etcdpilot.features.operator.conditions import LONGEST, Document, ResourceCondition, timestamp
 from etcdpilot.features.operator.status_writer import ResourceReport
-from etcdpilot.libs.snapshot.values import Manifest
+from etcdpilot.libs.snapshot.snapshot_values import Manifest
 from etcdpilot.model.errors import EtcdpilotError
 from etcdpilot.model.reports.recording_notes import SILENT_AFTER, Recording
 from etcdpilot.model.reports.status import Status

@@ -12,14 +12,18 @@ from etcdpilot.features.operator.agenda import RoundOrder, RoundResult
 from etcdpilot.features.operator.file_confinement import confine
 from etcdpilot.features.operator.log import log
 from etcdpilot.kube import api_factory
-from etcdpilot.kube.client import KubeApi
-from etcdpilot.kube.interface import KubeFailed, KubeObject
+from etcdpilot.kube.api_client import KubeApi
+from etcdpilot.kube.api_types import KubeFailed, KubeObject
 from etcdpilot.model.errors import EtcdpilotError
 from etcdpilot.model.spec.resources import ResourceName
 from etcdpilot.state.directory import StateFolder
 from etcdpilot.state.records import RECORDING
 from etcdpilot.workflows.context.cluster import Cluster
-from etcdpilot.workflows.context.resources import ETCD_CLUSTER, cluster_in_force, last_valid_spec
+from etcdpilot.workflows.context.operated_clusters import (
+    ETCD_CLUSTER,
+    cluster_in_force,
+    last_valid_spec,
+)
 
 LOOK_SECONDS = 10.0
 # A recorder that stores nothing begins again, and so reads the Secret of its store again.

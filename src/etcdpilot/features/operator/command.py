@@ -167,7 +167,7 @@ def request(call: Invocation, resource: str, words: tuple[str, ...]) -> None:
     approved.
     """
     from etcdpilot.features.operator.requests import read_request
-    from etcdpilot.workflows.context.resources import ETCD_CLUSTER, find_resource
+    from etcdpilot.workflows.context.operated_clusters import ETCD_CLUSTER, find_resource
 
     asked = f"{read_request(' '.join(words)).text} # {datetime.now(UTC):%Y-%m-%dT%H:%M:%SZ}"
     api, name, _ = find_resource(resource)
@@ -195,7 +195,7 @@ def approve(call: Invocation, resource: str, digest: str | None) -> None:
     from etcdpilot.console.changing.dialog import confirm
     from etcdpilot.console.documents import fields_of
     from etcdpilot.features.operator.pending_plan import waiting_plan
-    from etcdpilot.workflows.context.resources import ETCD_CLUSTER, find_resource
+    from etcdpilot.workflows.context.operated_clusters import ETCD_CLUSTER, find_resource
 
     api, name, found = find_resource(resource)
     approval = waiting_plan(api, name, found)

@@ -17,14 +17,14 @@ from etcdpilot.model.errors import EtcdpilotError, Refused, SpecError
 from etcdpilot.model.facts import Ailment
 from etcdpilot.model.findings import Finding
 from etcdpilot.model.next_step import repairs_in
-from etcdpilot.model.reports.maintenance import Trouble
 from etcdpilot.model.reports.member_blocks import alike_blocks, block_lines
 from etcdpilot.model.reports.status import Status
+from etcdpilot.model.reports.upkeep_tasks import Trouble
 from etcdpilot.model.selection import Selection
-from etcdpilot.model.spec.cluster import ClusterSpec
+from etcdpilot.model.spec.cluster_spec import ClusterSpec
 from etcdpilot.model.spec.resources import APPROVE, ResourceName
 from etcdpilot.model.state.membership import Quorum
-from etcdpilot.workflows.context.resources import last_valid_spec
+from etcdpilot.workflows.context.operated_clusters import last_valid_spec
 
 UNSEEN = dict.fromkeys(
     ("workingVoters", "tolerance", "version", "leader", "members", "clientEndpoints", "nextStep")

@@ -12,7 +12,7 @@ from etcdpilot.state.directory import StateFolder
 from etcdpilot.workflows.backup.prune import end_old_cluster
 from etcdpilot.workflows.context.cluster import Cluster
 from etcdpilot.workflows.doctor.diagnose import diagnose
-from etcdpilot.workflows.repair.lost_writes import accept
+from etcdpilot.workflows.repair.loss_questions import accept
 
 
 class PendingConsent(Struct, frozen=True):

@@ -1,10 +1,10 @@
 """The CustomResourceDefinition of `EtcdCluster`."""
 
 from etcdpilot.clusterfile.resource_schema import ANY, spec_schema
-from etcdpilot.kube.interface import DEFINITION, KubeObject
-from etcdpilot.model.spec.pods import GROUP
+from etcdpilot.kube.api_types import DEFINITION, KubeObject
+from etcdpilot.model.spec.pod_spec import GROUP
 from etcdpilot.model.spec.resources import VERSION
-from etcdpilot.workflows.context.resources import ETCD_CLUSTER
+from etcdpilot.workflows.context.operated_clusters import ETCD_CLUSTER
 
 COLUMNS = (
     ("Phase", "string", ".status.phase"),

@@ -15,13 +15,13 @@ from etcdpilot.drivers.pod_objects import MemberObjects, reference
 from etcdpilot.drivers.pod_services import SharedObjects
 from etcdpilot.features.operator.approval import digest_of
 from etcdpilot.features.operator.status_writer import ResourceReport
-from etcdpilot.kube.client import address_of
-from etcdpilot.kube.interface import SERVICE, KubeConflict, KubeForbidden, KubeObject
+from etcdpilot.kube.api_client import address_of
+from etcdpilot.kube.api_types import SERVICE, KubeConflict, KubeForbidden, KubeObject
 from etcdpilot.kube.objects import annotations_of, part
 from etcdpilot.model.state.edited_objects import REVERT, WRITTEN_ANNOTATION, Drift
 from etcdpilot.state.directory import StateFolder
 from etcdpilot.workflows.context.cluster import Cluster
-from etcdpilot.workflows.context.resources import is_paused
+from etcdpilot.workflows.context.operated_clusters import is_paused
 
 
 @dataclass(frozen=True)

@@ -7,14 +7,14 @@ from datetime import UTC, datetime
 from etcdpilot.backups.stream.recorded_moments import NewestData
 from etcdpilot.drivers.pod_claims import ASIDE_ANNOTATION, Claim
 from etcdpilot.features.operator.status_writer import ResourceReport
-from etcdpilot.kube.interface import CLAIM, POD
+from etcdpilot.kube.api_types import CLAIM, POD
 from etcdpilot.model.advice import Remedy
 from etcdpilot.model.errors import HostFailed, Refused
 from etcdpilot.model.knowledge import Known, Unknown
 from etcdpilot.model.reports.copies import NO_COPIES, DataCopy
-from etcdpilot.model.reports.kept_copies import CLAIM_PREFIX, kept_name
 from etcdpilot.model.reports.raft_logs import Relation
-from etcdpilot.model.spec.pods import CLUSTER_LABEL, DATA_LABEL, ClaimState, pod_name
+from etcdpilot.model.reports.unused_data import CLAIM_PREFIX, kept_name
+from etcdpilot.model.spec.pod_spec import CLUSTER_LABEL, DATA_LABEL, ClaimState, pod_name
 from etcdpilot.model.spec.resources import ResourceName
 from etcdpilot.observing.starts.data_files import data_at
 from etcdpilot.observing.starts.kept_layout import time_in_name

@@ -10,8 +10,8 @@ from contextlib import suppress
 from dataclasses import dataclass
 from typing import NoReturn
 
-from etcdpilot.kube.client import KubeApi
-from etcdpilot.kube.interface import LEASE, KubeConflict, KubeFailed, KubeObject, KubeUnreachable
+from etcdpilot.kube.api_client import KubeApi
+from etcdpilot.kube.api_types import LEASE, KubeConflict, KubeFailed, KubeObject, KubeUnreachable
 from etcdpilot.model.errors import LockLost
 from etcdpilot.state.lease import LIFE_SECONDS, identity_in, renewed_spec
 

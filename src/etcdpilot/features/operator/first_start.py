@@ -20,21 +20,21 @@ from etcdpilot.features.operator.earlier_volumes import (
 )
 from etcdpilot.features.operator.log import log
 from etcdpilot.features.operator.requests import KEPT_CLAIM, RESTORE, read_request
-from etcdpilot.features.operator.sources import source_of
+from etcdpilot.features.operator.restore_sources import source_of
 from etcdpilot.features.operator.status_writer import ResourceReport, StatusDialog
-from etcdpilot.kube.interface import CLAIM, STATEFUL_SET
+from etcdpilot.kube.api_types import CLAIM, STATEFUL_SET
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import Refused, SpecError
 from etcdpilot.model.sentences import listed
-from etcdpilot.model.spec.backups import BackupSpec
-from etcdpilot.model.spec.pods import CLUSTER_LABEL, DATA_LABEL, ClaimState
+from etcdpilot.model.spec.backup_settings import BackupSpec
+from etcdpilot.model.spec.pod_spec import CLUSTER_LABEL, DATA_LABEL, ClaimState
 from etcdpilot.model.spec.resources import REQUEST, ResourceName
 from etcdpilot.rendering.pods import pods_of
 from etcdpilot.state.directory import StateFolder
 from etcdpilot.state.restores import under_way, unfinished
 from etcdpilot.state.sealed_copy import is_for_age, private_key_for
-from etcdpilot.workflows.backup.restore import restoring
 from etcdpilot.workflows.backup.restore_plans import RestoreOptions
+from etcdpilot.workflows.backup.snapshot_restore import restoring
 from etcdpilot.workflows.change.execute import execute
 from etcdpilot.workflows.context.cluster import Cluster
 from etcdpilot.workflows.context.named_secrets import keep_copy, read_secret

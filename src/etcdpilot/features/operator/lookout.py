@@ -9,11 +9,11 @@ from etcdpilot.features.operator.backup_status import write_protection
 from etcdpilot.features.operator.drift import client_endpoints, revert_drift
 from etcdpilot.features.operator.status_writer import ResourceReport
 from etcdpilot.hosts.concurrency import cancel_all
-from etcdpilot.kube.interface import KubeFailed
+from etcdpilot.kube.api_types import KubeFailed
 from etcdpilot.model.errors import Busy, EtcdpilotError
 from etcdpilot.observing.clock import SystemClock
 from etcdpilot.state.directory import StateFolder
-from etcdpilot.workflows.change.answers import status_of_cluster
+from etcdpilot.workflows.change.first_answers import status_of_cluster
 from etcdpilot.workflows.context.cluster import Cluster
 from etcdpilot.workflows.context.cluster_context import open_cluster
 

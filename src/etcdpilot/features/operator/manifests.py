@@ -3,8 +3,8 @@
 from collections.abc import Iterator
 
 from etcdpilot.files.permissions import SAFE
-from etcdpilot.kube.interface import RBAC, KubeObject
-from etcdpilot.model.spec.pods import GROUP
+from etcdpilot.kube.api_types import RBAC, KubeObject
+from etcdpilot.model.spec.pod_spec import GROUP
 
 NAME = "etcdpilot-operator"
 USUAL_NAMESPACE = "etcdpilot"

@@ -16,11 +16,11 @@ from etcdpilot.features.operator.conditions import StatusProblem, for_reader, ti
 from etcdpilot.features.operator.setback import Setback
 from etcdpilot.features.operator.status_writer import ResourceReport
 from etcdpilot.features.operator.upkeep import RoundUpkeep
-from etcdpilot.libs.snapshot.values import Expected
+from etcdpilot.libs.snapshot.snapshot_values import Expected
 from etcdpilot.model.advice import Advice, Command, Remedy
 from etcdpilot.model.errors import Busy, ClusterFailed, SpecError
 from etcdpilot.model.json_values import to_json
-from etcdpilot.model.reports.maintenance import Outcome, Task
+from etcdpilot.model.reports.upkeep_tasks import Outcome, Task
 from etcdpilot.model.spec.resources import OnDemand
 from etcdpilot.workflows.backup.backups import take_backup
 from etcdpilot.workflows.backup.store_checks import StoreCheck

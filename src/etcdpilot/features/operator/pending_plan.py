@@ -3,12 +3,12 @@
 import time
 
 from etcdpilot.features.operator.approval import Approval, ApprovalState, approval_in
-from etcdpilot.kube.client import KubeApi
-from etcdpilot.kube.interface import KubeObject
+from etcdpilot.kube.api_client import KubeApi
+from etcdpilot.kube.api_types import KubeObject
 from etcdpilot.model.advice import Remedy
 from etcdpilot.model.errors import Refused
 from etcdpilot.model.spec.resources import PAUSED, REQUEST, ResourceName
-from etcdpilot.workflows.context.resources import ETCD_CLUSTER, is_paused
+from etcdpilot.workflows.context.operated_clusters import ETCD_CLUSTER, is_paused
 
 PLANNING_SECONDS = 120
 

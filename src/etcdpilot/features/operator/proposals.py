@@ -42,32 +42,32 @@ from etcdpilot.features.operator.requests import (
     OperatorRequest,
     read_request,
 )
-from etcdpilot.features.operator.sources import source_of, with_newest_data
+from etcdpilot.features.operator.restore_sources import source_of, with_newest_data
 from etcdpilot.features.operator.status_writer import ResourceReport, StatusDialog
-from etcdpilot.kube.interface import CLAIM, KubeObject
+from etcdpilot.kube.api_types import CLAIM, KubeObject
 from etcdpilot.kube.objects import annotations_of
 from etcdpilot.model.advice import Remedy
 from etcdpilot.model.errors import EtcdpilotError, SpecError, StalePlanError
 from etcdpilot.model.facts import LOST_DATA
 from etcdpilot.model.json_values import to_json
 from etcdpilot.model.plans.plans import Plan
-from etcdpilot.model.reports.survivors import RECOVER_QUORUM
-from etcdpilot.model.spec.pods import CLUSTER_LABEL, GROUP
+from etcdpilot.model.reports.salvaged_copies import RECOVER_QUORUM
+from etcdpilot.model.spec.pod_spec import CLUSTER_LABEL, GROUP
 from etcdpilot.model.spec.resources import APPROVE, MOST_MEMBERS, REQUEST
 from etcdpilot.model.spec.upkeep_policy import NEW_VOLUME, Action, AutomaticChange
-from etcdpilot.model.state.operations import OperationKind
 from etcdpilot.model.state.restore_record import Restore
+from etcdpilot.model.state.unfinished_operations import OperationKind
 from etcdpilot.state.directory import StateFolder
 from etcdpilot.state.restores import begun, under_way, unfinished
 from etcdpilot.state.upkeep_notes import drop_proposal
 from etcdpilot.workflows.backup.recovery import QuorumRecovery, recover_quorum
-from etcdpilot.workflows.backup.restore import SnapshotRestore
 from etcdpilot.workflows.backup.restore_plans import RestoreOptions
-from etcdpilot.workflows.change.answers import status_of_cluster
+from etcdpilot.workflows.backup.snapshot_restore import SnapshotRestore
 from etcdpilot.workflows.change.execute import execute
+from etcdpilot.workflows.change.first_answers import status_of_cluster
 from etcdpilot.workflows.context.cluster import Cluster
 from etcdpilot.workflows.context.cluster_context import ClusterContext
-from etcdpilot.workflows.context.resources import is_paused
+from etcdpilot.workflows.context.operated_clusters import is_paused
 from etcdpilot.workflows.members.cluster_removal import destroy
 from etcdpilot.workflows.members.member_edits import NO_MEMBER
 from etcdpilot.workflows.upkeep.unattended import Proposed, change_for

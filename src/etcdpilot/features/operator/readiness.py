@@ -10,7 +10,7 @@ from typing import Any
 from etcdpilot.features.operator.approval import ApprovalState
 from etcdpilot.features.operator.conditions import Document, ResourceCondition
 from etcdpilot.features.operator.requests import DESTROY, RESTORE
-from etcdpilot.model.reports.survivors import RECOVER_QUORUM
+from etcdpilot.model.reports.salvaged_copies import RECOVER_QUORUM
 
 STALLED_PHASES = ("Invalid", "NotStarted", "Destroyed", "StateLost")
 ENDPOINT_LAG = timedelta(seconds=30)

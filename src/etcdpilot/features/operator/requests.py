@@ -11,7 +11,7 @@ from msgspec import Struct
 from etcdpilot.model.advice import Command, Placeholder, Remedy, ShellSyntax
 from etcdpilot.model.errors import SpecError
 from etcdpilot.model.moments import LATEST, PastMoment, moment_of
-from etcdpilot.model.reports.survivors import RECOVER_QUORUM
+from etcdpilot.model.reports.salvaged_copies import RECOVER_QUORUM
 from etcdpilot.model.spec.managers import name_of
 from etcdpilot.model.spec.resources import PAUSED, REQUEST, OnDemand, ResourceName
 

@@ -28,8 +28,8 @@ from etcdpilot.features.operator.log import log
 from etcdpilot.features.operator.lookout import run_with_status_updates, write_status
 from etcdpilot.features.operator.readiness import expects_endpoints
 from etcdpilot.features.operator.requests import DESTROY
+from etcdpilot.features.operator.restore_sources import newest_restore
 from etcdpilot.features.operator.setback import Setback
-from etcdpilot.features.operator.sources import newest_restore
 from etcdpilot.features.operator.status_warnings import open_problems, write_warnings
 from etcdpilot.features.operator.status_writer import ResourceReport, SpecDialog, StatusDialog
 from etcdpilot.features.operator.verdict import (
@@ -40,7 +40,7 @@ from etcdpilot.features.operator.verdict import (
     RoundVerdict,
 )
 from etcdpilot.kube import api_factory
-from etcdpilot.kube.interface import STATEFUL_SET
+from etcdpilot.kube.api_types import STATEFUL_SET
 from etcdpilot.model.advice import Remedy
 from etcdpilot.model.errors import Busy, EtcdpilotError, Refused, SpecError, StalePlanError
 from etcdpilot.model.facts import LOST_DATA
@@ -48,10 +48,10 @@ from etcdpilot.model.json_values import to_json
 from etcdpilot.model.next_step import Repair
 from etcdpilot.model.plans.plans import Plan
 from etcdpilot.model.repair_picture import Cure
-from etcdpilot.model.reports.maintenance import ProblemList
+from etcdpilot.model.reports.salvaged_copies import RECOVER_QUORUM
 from etcdpilot.model.reports.status import Status
-from etcdpilot.model.reports.survivors import RECOVER_QUORUM
-from etcdpilot.model.spec.pods import CLUSTER_LABEL
+from etcdpilot.model.reports.upkeep_tasks import ProblemList
+from etcdpilot.model.spec.pod_spec import CLUSTER_LABEL
 from etcdpilot.model.spec.resources import APPROVE, PAUSED, REQUEST, ResourceName
 from etcdpilot.model.steps.steps import StartMembers
 from etcdpilot.planning.checks.ownership_checks import lost_state_refusal
@@ -60,15 +60,15 @@ from etcdpilot.state.directory import StateFolder
 from etcdpilot.state.records import RETENTION, ROLLOUT
 from etcdpilot.state.restores import begun
 from etcdpilot.state.upkeep_notes import read_proposals
-from etcdpilot.workflows.change.answers import status_of_cluster
 from etcdpilot.workflows.change.applied_retention import cuts_of
 from etcdpilot.workflows.change.execute import execute
 from etcdpilot.workflows.change.final_checks import require_complete
+from etcdpilot.workflows.change.first_answers import status_of_cluster
 from etcdpilot.workflows.change.plan_loop import plan_if_allowed, require_no_refusals
 from etcdpilot.workflows.commands import command_changes
 from etcdpilot.workflows.context.cluster import Cluster
-from etcdpilot.workflows.context.resources import ETCD_CLUSTER, cluster_in_force, is_paused
-from etcdpilot.workflows.repair.advice import advised_status
+from etcdpilot.workflows.context.operated_clusters import ETCD_CLUSTER, cluster_in_force, is_paused
+from etcdpilot.workflows.repair.advised_step import advised_status
 from etcdpilot.workflows.upkeep.unattended import Proposed
 
 SILENT_SECONDS = 3600  # without a step, a round is killed

@@ -12,15 +12,15 @@ from etcdpilot.features.operator.status_writer import ResourceReport
 from etcdpilot.model.advice import Advice, Command, Remedy
 from etcdpilot.model.code_names import KEYS_DELETED, TWO_SITES_SERVED
 from etcdpilot.model.findings import Severity
-from etcdpilot.model.reports.backups import FORK_ADVICE, Backups
-from etcdpilot.model.reports.maintenance import (
+from etcdpilot.model.reports.known_backups import FORK_ADVICE, Backups
+from etcdpilot.model.reports.upkeep_tasks import (
     AcceptedWarning,
     ProblemList,
     Trouble,
     UpkeepRecord,
     is_named,
 )
-from etcdpilot.model.spec.cluster import ClusterSpec
+from etcdpilot.model.spec.cluster_spec import ClusterSpec
 from etcdpilot.model.spec.resources import ACCEPT, ResourceName
 from etcdpilot.state.directory import StateFolder
 from etcdpilot.state.upkeep_notes import ACCEPTED

@@ -23,8 +23,8 @@ from etcdpilot.features.operator.conditions import (
 from etcdpilot.features.operator.log import log
 from etcdpilot.features.operator.manifests import NAME
 from etcdpilot.features.operator.readiness import readiness
-from etcdpilot.kube.client import KubeApi
-from etcdpilot.kube.interface import EVENT, KubeFailed, KubeObject
+from etcdpilot.kube.api_client import KubeApi
+from etcdpilot.kube.api_types import EVENT, KubeFailed, KubeObject
 from etcdpilot.model.errors import Busy, ClusterFailed
 from etcdpilot.model.plans.events import Done, Event, Failed, Planned, Started
 from etcdpilot.model.plans.plans import Plan
@@ -33,9 +33,9 @@ from etcdpilot.model.spec.resources import ResourceName
 from etcdpilot.model.state.membership import Quorum
 from etcdpilot.model.steps.member_steps import RemoveMember
 from etcdpilot.model.steps.step_facts import Trait
-from etcdpilot.workflows.change.interface import Dialog
+from etcdpilot.workflows.change.change_interface import Dialog
 from etcdpilot.workflows.context.cluster_context import ClusterContext
-from etcdpilot.workflows.context.resources import ETCD_CLUSTER, is_paused
+from etcdpilot.workflows.context.operated_clusters import ETCD_CLUSTER, is_paused
 
 
 @dataclass

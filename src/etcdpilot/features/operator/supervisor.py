@@ -18,8 +18,8 @@ from etcdpilot.features.operator.log import log
 from etcdpilot.features.operator.manifests import lease_name
 from etcdpilot.features.operator.metrics import OperatorMetrics
 from etcdpilot.features.operator.workers import Nursery
-from etcdpilot.kube.client import KubeApi
-from etcdpilot.kube.interface import (
+from etcdpilot.kube.api_client import KubeApi
+from etcdpilot.kube.api_types import (
     BUDGET,
     CLAIM,
     POD,
@@ -33,9 +33,9 @@ from etcdpilot.kube.interface import (
 )
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import InternalError, SpecError
-from etcdpilot.model.spec.pods import CLUSTER_LABEL, COMPONENT_LABEL
+from etcdpilot.model.spec.pod_spec import CLUSTER_LABEL, COMPONENT_LABEL
 from etcdpilot.model.spec.resources import ANNOTATIONS, REQUEST
-from etcdpilot.workflows.context.resources import ETCD_CLUSTER
+from etcdpilot.workflows.context.operated_clusters import ETCD_CLUSTER
 
 WATCH_AGAIN_SECONDS = 5.0
 FORBIDDEN_AGAIN_SECONDS = 60.0

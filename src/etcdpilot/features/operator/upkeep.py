@@ -12,7 +12,8 @@ from etcdpilot.features.operator.conditions import for_reader
 from etcdpilot.features.operator.status_writer import ResourceReport, StatusDialog
 from etcdpilot.model.reports.depth import Depth
 from etcdpilot.model.reports.diagnosis import Diagnosis
-from etcdpilot.model.reports.maintenance import (
+from etcdpilot.model.reports.status import Status
+from etcdpilot.model.reports.upkeep_tasks import (
     EVERY_RUN,
     Outcome,
     Task,
@@ -20,9 +21,8 @@ from etcdpilot.model.reports.maintenance import (
     Trouble,
     UpkeepRecord,
 )
-from etcdpilot.model.reports.status import Status
-from etcdpilot.model.spec.backups import interval_of
-from etcdpilot.model.spec.cluster import ClusterSpec
+from etcdpilot.model.spec.backup_settings import interval_of
+from etcdpilot.model.spec.cluster_spec import ClusterSpec
 from etcdpilot.planning.commands.maintenance_tasks import (
     default_schedule,
     due_tasks,
@@ -31,8 +31,8 @@ from etcdpilot.planning.commands.maintenance_tasks import (
 )
 from etcdpilot.state.directory import StateFolder
 from etcdpilot.state.upkeep_notes import HISTORY, TASKS
+from etcdpilot.workflows.change.change_interface import Change, ChangeOutcome, Dialog
 from etcdpilot.workflows.change.execute import execute
-from etcdpilot.workflows.change.interface import Change, ChangeOutcome, Dialog
 from etcdpilot.workflows.context.cluster import Cluster
 from etcdpilot.workflows.doctor.diagnose import diagnose
 from etcdpilot.workflows.upkeep.maintenance_run import run_alone

@@ -18,13 +18,13 @@ from etcdpilot.model.facts import LOST_DATA, LOST_QUORUM
 from etcdpilot.model.findings import HealthQuestion
 from etcdpilot.model.next_step import RESTORES, NextStep, Question, Repair, moves_in, repairs_in
 from etcdpilot.model.repair_picture import Cure
-from etcdpilot.model.reports.maintenance import OpenProblem, Task
 from etcdpilot.model.reports.status import Status
-from etcdpilot.model.spec.pods import pod_name
+from etcdpilot.model.reports.upkeep_tasks import OpenProblem, Task
+from etcdpilot.model.spec.pod_spec import pod_name
 from etcdpilot.model.spec.resources import PAUSED, REQUEST, ResourceName
 from etcdpilot.model.spec.upkeep_policy import Action
 from etcdpilot.planning.repair.policy import UNSEATING
-from etcdpilot.workflows.repair.next_step import REBUILDS
+from etcdpilot.workflows.repair.step_finder import REBUILDS
 
 # The parts of a round. Each is the key of its failure.
 REQUEST_FAILED, CHANGE_FAILED = "RequestFailed", "ChangeFailed"

@@ -19,11 +19,11 @@ from msgspec.structs import asdict
 
 from etcdpilot.console.groups import flag
 from etcdpilot.console.selecting.cluster_selection import selected_again
-from etcdpilot.console.selecting.endpoints import choose_cluster, opened
+from etcdpilot.console.selecting.endpoint_selection import choose_cluster, opened
 from etcdpilot.console.selecting.invocation import ENDPOINTS, FILE, OUTPUT, Invocation, shared
 from etcdpilot.console.text import printable
 from etcdpilot.model.errors import ClusterFailed
-from etcdpilot.model.plans.runs import RecordedRun
+from etcdpilot.model.plans.run_records import RecordedRun
 from etcdpilot.model.units import briefly
 from etcdpilot.state.directory import StateFolder
 from etcdpilot.state.records import SIZES

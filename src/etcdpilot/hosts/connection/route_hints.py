@@ -5,7 +5,7 @@ import socket
 from pathlib import Path
 
 from etcdpilot.model.addresses import MemberUrl, is_own_machine
-from etcdpilot.model.spec.cluster import MemberSpec
+from etcdpilot.model.spec.cluster_spec import MemberSpec
 
 USERS_FILE, SYSTEM_FILE = Path("~/.ssh/config"), Path("/etc/ssh/ssh_config")
 # FreeIPA sets its command for all hosts, and it connects directly. That of systemd is only for

@@ -32,7 +32,7 @@ from etcdpilot.hosts.connection.ssh_config import (
     settings_for,
 )
 from etcdpilot.libs.durable_files import make_directory, sync
-from etcdpilot.model.spec.cluster import HostKeys, Ssh
+from etcdpilot.model.spec.cluster_spec import HostKeys, Ssh
 
 DEFAULT_FILE = Path("~/.ssh/known_hosts")
 SYSTEM_FILE = Path("/etc/ssh/ssh_known_hosts")

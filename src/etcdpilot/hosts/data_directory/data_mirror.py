@@ -12,7 +12,7 @@ from dataclasses import dataclass, field
 from pathlib import Path
 
 from etcdpilot.files.atomic_writes import writing
-from etcdpilot.hosts.data_directory.data_files import PIECE, download
+from etcdpilot.hosts.data_directory.copy_scripts import PIECE, download
 from etcdpilot.hosts.scripts.failed_start_scripts import BLOCK, READ_BLOCKS, RunScript
 from etcdpilot.model.reports.starts import ListedFile
 

@@ -11,9 +11,9 @@ from msgspec import Struct
 from etcdpilot.files.scripts import script_beside
 from etcdpilot.hosts.scripts.failed_start_scripts import RunScript
 from etcdpilot.hosts.scripts.script_output import answers
-from etcdpilot.model.reports.kept_copies import KeptPlace
 from etcdpilot.model.reports.pruned_copies import Hold
 from etcdpilot.model.reports.starts import MemberLocation
+from etcdpilot.model.reports.unused_data import KeptPlace
 from etcdpilot.model.state.rebuild_record import ACCEPTED_MARK, JOIN_MARK, REBUILD_FILE
 
 # $1 the copy, $2 its real folders and files, one a line, $3 the fingerprint from before the

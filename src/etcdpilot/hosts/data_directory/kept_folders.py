@@ -7,7 +7,7 @@ from dataclasses import dataclass, field
 from msgspec import Struct
 
 from etcdpilot.files.scripts import script_beside
-from etcdpilot.hosts.data_directory.data import INDEXED
+from etcdpilot.hosts.data_directory.data_state import INDEXED
 from etcdpilot.hosts.scripts.script_output import pairs_in
 from etcdpilot.model.reports.starts import ListedFile
 

@@ -18,8 +18,8 @@ from typing import BinaryIO
 
 from msgspec import Struct
 
+from etcdpilot.hosts.data_directory.copy_scripts import PIECE, download
 from etcdpilot.hosts.data_directory.data_download import KEPT
-from etcdpilot.hosts.data_directory.data_files import PIECE, download
 from etcdpilot.hosts.data_directory.data_mirror import DataMirror
 from etcdpilot.hosts.data_directory.deleted_files import keep_open_files
 from etcdpilot.hosts.scripts.failed_start_scripts import RunScript

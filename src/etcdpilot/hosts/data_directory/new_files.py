@@ -23,7 +23,7 @@ from etcdpilot.model.code_names import RESTORE_SNAPSHOT_GONE
 from etcdpilot.model.errors import HostFailed, Refused, SpecError
 from etcdpilot.model.etcd.releases import NEWEST_KNOWN
 from etcdpilot.model.etcd.versions import Version
-from etcdpilot.model.spec.cluster import Source
+from etcdpilot.model.spec.cluster_spec import Source
 from etcdpilot.model.staged_data import NewMemberData
 from etcdpilot.releases.binaries import provide_now
 from etcdpilot.releases.local_binaries import HERE, on_path

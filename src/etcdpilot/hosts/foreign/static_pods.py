@@ -17,7 +17,7 @@ from msgspec import Struct
 
 from etcdpilot.files.scripts import script_beside
 from etcdpilot.hosts.consumer_host import LOOK_SECONDS, Runner
-from etcdpilot.hosts.interface import STACK
+from etcdpilot.hosts.host_interface import STACK
 from etcdpilot.hosts.scripts.etcd_search import POD_PROCESS
 from etcdpilot.hosts.scripts.script_output import Answers
 from etcdpilot.model.spec.managers import MANIFESTS

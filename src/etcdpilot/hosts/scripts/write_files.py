@@ -4,7 +4,7 @@ import posixpath
 from collections.abc import Iterator, Sequence
 
 from etcdpilot.files.scripts import script_beside
-from etcdpilot.model.spec.files import FileToWrite
+from etcdpilot.model.spec.host_files import FileToWrite
 
 UNITS = "/etc/systemd/system"
 # always the same, so that the next run replaces the files of an interrupted one

@@ -19,7 +19,7 @@ from etcdpilot.releases.local_binaries import PROGRAMS
 
 if TYPE_CHECKING:
     from etcdpilot.hosts.connection.shell import Shell
-    from etcdpilot.hosts.interface import Binaries
+    from etcdpilot.hosts.host_interface import Binaries
 
 SEND = b"send\n"
 PIECE = 1 << 18

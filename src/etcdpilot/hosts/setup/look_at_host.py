@@ -11,15 +11,15 @@ import stat
 from collections.abc import Iterator
 
 from etcdpilot.files.scripts import script_beside
-from etcdpilot.hosts.data_directory.data import data_seen
-from etcdpilot.hosts.interface import STACK, HostFacts, HostQuery
+from etcdpilot.hosts.data_directory.data_state import data_seen
+from etcdpilot.hosts.host_interface import STACK, HostFacts, HostQuery
 from etcdpilot.hosts.processes import has_deleted_data, started
 from etcdpilot.hosts.scripts.etcd_search import DESCRIBE, FIND, POD_PROCESS, PROPERTIES
 from etcdpilot.hosts.scripts.failed_start_scripts import MOVED_FILE, SAME_PROCESS
 from etcdpilot.hosts.scripts.programs import VERSION_OF
 from etcdpilot.hosts.scripts.script_output import UNLESS_KILLED, Answers, pairs_in
 from etcdpilot.model.addresses import is_address
-from etcdpilot.model.spec.files import FileObservation
+from etcdpilot.model.spec.host_files import FileObservation
 from etcdpilot.model.state.locks import printable
 from etcdpilot.model.state.observation import DataObservation, Machine, Process, ServiceObservation
 from etcdpilot.releases.local_binaries import ARCHITECTURES

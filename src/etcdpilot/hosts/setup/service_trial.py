@@ -4,7 +4,7 @@ from collections.abc import Iterable
 from typing import TYPE_CHECKING
 
 from etcdpilot.hosts.scripts.write_files import MAKE_USER, REPLACED_DROP_INS
-from etcdpilot.model.spec.cluster import ClusterSpec, MemberSpec
+from etcdpilot.model.spec.cluster_spec import ClusterSpec, MemberSpec
 from etcdpilot.rendering.unit import unit
 
 if TYPE_CHECKING:

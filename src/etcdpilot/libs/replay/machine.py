@@ -24,7 +24,7 @@ from etcdpilot.libs.replay.key_requests import (
     range_of,
 )
 from etcdpilot.libs.replay.member_requests import MemberTables
-from etcdpilot.libs.snapshot.events import record_name
+from etcdpilot.libs.snapshot.event_records import record_name
 from etcdpilot.libs.snapshot.mvcc import FINISHED, META, NEVER, SCHEDULED
 from etcdpilot.libs.wal.entries import RaftEntry
 

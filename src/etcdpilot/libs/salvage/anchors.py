@@ -32,7 +32,7 @@ from etcdpilot.libs.salvage.checked_replay import CheckedReplay, Mismatch
 from etcdpilot.libs.salvage.database import SalvagedState, joined
 from etcdpilot.libs.salvage.revision_history import END, RecordHistory
 from etcdpilot.libs.salvage.surviving_records import Gap, fingerprint
-from etcdpilot.libs.snapshot.records import key_value
+from etcdpilot.libs.snapshot.key_records import key_value
 from etcdpilot.libs.wal.entries import RaftEntry, WalEntries
 
 SEARCHED = 40  # revisions before a gap

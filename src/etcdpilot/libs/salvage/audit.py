@@ -23,8 +23,8 @@ from etcdpilot.libs.salvage.results import DamageKind, Salvage
 from etcdpilot.libs.salvage.scratch_databases import scratch_database
 from etcdpilot.libs.salvage.surviving_records import fingerprint
 from etcdpilot.libs.snapshot.bbolt import BoltFile, Corrupt
+from etcdpilot.libs.snapshot.key_records import is_tombstone, revision_of
 from etcdpilot.libs.snapshot.mvcc import KEYS, read_revisions, records
-from etcdpilot.libs.snapshot.records import is_tombstone, revision_of
 from etcdpilot.libs.snapshot.tables import read_progress
 from etcdpilot.libs.snapshot.writer import ByteCounter
 from etcdpilot.libs.wal.entries import WalEntries

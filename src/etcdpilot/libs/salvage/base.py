@@ -10,9 +10,9 @@ from etcdpilot.libs.salvage.pages import DamagedFile
 from etcdpilot.libs.salvage.results import Unsalvageable
 from etcdpilot.libs.salvage.revision_history import RecordHistory
 from etcdpilot.libs.salvage.surviving_records import RecordReader
+from etcdpilot.libs.snapshot.key_records import key_value
 from etcdpilot.libs.snapshot.mvcc import KEYS
-from etcdpilot.libs.snapshot.records import key_value
-from etcdpilot.libs.snapshot.values import Expected, FaultKind
+from etcdpilot.libs.snapshot.snapshot_values import Expected, FaultKind
 from etcdpilot.libs.snapshot.verify import verify
 from etcdpilot.libs.wal.entries import WalEntries
 

@@ -9,8 +9,8 @@ from etcdpilot.libs.replay.machine import StateMachine, UnsureTables
 from etcdpilot.libs.salvage.database import SalvagedState
 from etcdpilot.libs.salvage.revision_history import END, RecordHistory, RecordRow
 from etcdpilot.libs.salvage.surviving_records import Certainty, Gap, HistoryView
-from etcdpilot.libs.snapshot.events import record_value
-from etcdpilot.libs.snapshot.records import key_value
+from etcdpilot.libs.snapshot.event_records import record_value
+from etcdpilot.libs.snapshot.key_records import key_value
 from etcdpilot.libs.varint import signed
 from etcdpilot.libs.wal.entries import RaftEntry
 

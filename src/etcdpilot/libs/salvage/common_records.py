@@ -17,8 +17,14 @@ from pathlib import Path
 from etcdpilot.libs.identifiers import as_hex
 from etcdpilot.libs.salvage.scratch_databases import scratch_database
 from etcdpilot.libs.snapshot.bbolt import BoltFile
+from etcdpilot.libs.snapshot.key_records import (
+    LIVE_SIZE,
+    is_tombstone,
+    key_of,
+    key_value,
+    name_after,
+)
 from etcdpilot.libs.snapshot.mvcc import KEYS, read_revisions, records
-from etcdpilot.libs.snapshot.records import LIVE_SIZE, is_tombstone, key_of, key_value, name_after
 from etcdpilot.libs.snapshot.tables import read_tables
 from etcdpilot.libs.snapshot.writer import Item, write_snapshot
 

@@ -24,8 +24,8 @@ from etcdpilot.libs.snapshot.bbolt import (
     Corrupt,
     bucket_of,
 )
+from etcdpilot.libs.snapshot.key_records import revision_of
 from etcdpilot.libs.snapshot.mvcc import FINISHED, KEYS, META, SCHEDULED
-from etcdpilot.libs.snapshot.records import revision_of
 from etcdpilot.libs.snapshot.writer import FREELIST
 
 TABLE_NAMES = {USERS: "users", ROLES: "roles", LEASES: "leases", ALARMS: "alarms"}

@@ -15,7 +15,7 @@ from etcdpilot.libs.replay.member_requests import CLUSTER, MEMBERS, REMOVED, as_
 from etcdpilot.libs.salvage.database import SalvagedState
 from etcdpilot.libs.salvage.other_buckets import set_progress
 from etcdpilot.libs.snapshot.bbolt import BoltFile
-from etcdpilot.libs.snapshot.events import record_name
+from etcdpilot.libs.snapshot.event_records import record_name
 from etcdpilot.libs.snapshot.mvcc import KEYS, META, SCHEDULED, live_names, records
 from etcdpilot.libs.snapshot.patches import PatchedFile, patched
 from etcdpilot.libs.snapshot.table_values import StoredMember

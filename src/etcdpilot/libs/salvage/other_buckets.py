@@ -13,7 +13,7 @@ from etcdpilot.libs.replay.machine import ALARMS, LEASES, known_requests, lease_
 from etcdpilot.libs.replay.member_requests import CLUSTER, MEMBERS, REMOVED, MemberTables
 from etcdpilot.libs.salvage.database import INDEX, TERM, SalvagedState
 from etcdpilot.libs.salvage.revision_history import RecordHistory
-from etcdpilot.libs.snapshot.events import record_name
+from etcdpilot.libs.snapshot.event_records import record_name
 from etcdpilot.libs.snapshot.mvcc import FINISHED, META, SCHEDULED
 from etcdpilot.libs.wal.entries import WalEntries
 

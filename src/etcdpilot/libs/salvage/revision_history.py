@@ -14,7 +14,7 @@ from typing import NamedTuple
 from etcdpilot.libs.key_value import KeyValue
 from etcdpilot.libs.replay.key_requests import Doubt, KeyRange
 from etcdpilot.libs.salvage.scratch_databases import scratch_database
-from etcdpilot.libs.snapshot.events import record_name, record_value
+from etcdpilot.libs.snapshot.event_records import record_name, record_value
 
 Position = tuple[int, int]  # a revision, and the place of a change in it
 END: Position = (1 << 62, 0)  # after every record

@@ -14,7 +14,7 @@ from etcdpilot.libs.salvage.pages import BadPage, DamagedFile, PlacedLeaf
 from etcdpilot.libs.salvage.results import LostRevisions
 from etcdpilot.libs.salvage.revision_history import END, Position, RawRow, RecordHistory, RecordRow
 from etcdpilot.libs.snapshot.bbolt import LEAF, Bucket, Corrupt
-from etcdpilot.libs.snapshot.records import (
+from etcdpilot.libs.snapshot.key_records import (
     LIVE_SIZE,
     REVISION,
     TOMBSTONE_SIZE,

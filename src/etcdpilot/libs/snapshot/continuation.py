@@ -10,7 +10,7 @@ from pathlib import Path
 
 from etcdpilot.libs.etcd_messages import MESSAGES
 from etcdpilot.libs.snapshot.bbolt import BoltFile
-from etcdpilot.libs.snapshot.events import record_name
+from etcdpilot.libs.snapshot.event_records import record_name
 from etcdpilot.libs.snapshot.mvcc import KEYS, META, SCHEDULED
 from etcdpilot.libs.snapshot.writer import Item, fill_snapshot, write_snapshot
 

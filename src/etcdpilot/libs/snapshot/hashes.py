@@ -19,15 +19,7 @@ from dataclasses import dataclass
 from google_crc32c import extend
 
 from etcdpilot.libs.snapshot.bbolt import BoltFile, Bucket, Corrupt, Leaf
-from etcdpilot.libs.snapshot.mvcc import (
-    KEYS,
-    OutOfRange,
-    compactions,
-    key_bucket,
-    read_revisions,
-    records,
-)
-from etcdpilot.libs.snapshot.records import (
+from etcdpilot.libs.snapshot.key_records import (
     LIVE_SIZE,
     TOMBSTONE_SIZE,
     is_tombstone,
@@ -36,8 +28,16 @@ from etcdpilot.libs.snapshot.records import (
     names_and_keys,
     revision_of,
 )
+from etcdpilot.libs.snapshot.mvcc import (
+    KEYS,
+    OutOfRange,
+    compactions,
+    key_bucket,
+    read_revisions,
+    records,
+)
+from etcdpilot.libs.snapshot.snapshot_values import KeysHash, Snapshot
 from etcdpilot.libs.snapshot.tables import read_progress
-from etcdpilot.libs.snapshot.values import KeysHash, Snapshot
 
 RECORD_SIZES = {LIVE_SIZE, TOMBSTONE_SIZE}
 

@@ -11,8 +11,8 @@ from itertools import batched, chain, islice
 from operator import itemgetter
 
 from etcdpilot.libs.snapshot.bbolt import BoltFile, Leaf
+from etcdpilot.libs.snapshot.key_records import TOMBSTONE_SIZE, keys_in, name_after
 from etcdpilot.libs.snapshot.mvcc import key_leaves, read_revisions
-from etcdpilot.libs.snapshot.records import TOMBSTONE_SIZE, keys_in, name_after
 from etcdpilot.libs.spooled_list import SpooledList
 
 PAGE_RECORDS, PAGE_BYTES = 5000, 2 << 20

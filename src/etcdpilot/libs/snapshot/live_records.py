@@ -13,8 +13,8 @@ from google_crc32c import extend
 
 from etcdpilot.libs.snapshot.bbolt import BoltFile, Leaf
 from etcdpilot.libs.snapshot.hashes import CrcPiece, joined_crc
+from etcdpilot.libs.snapshot.key_records import is_tombstone, key_value, names_and_keys
 from etcdpilot.libs.snapshot.mvcc import KEYS, key_bucket, record_named
-from etcdpilot.libs.snapshot.records import is_tombstone, key_value, names_and_keys
 
 PARTS = 1024  # only the keys of one part are in a dict at a time
 RUN_BYTES = 4 << 20

@@ -7,7 +7,7 @@ from msgspec import Struct
 
 from etcdpilot.libs.key_value import KeyValue
 from etcdpilot.libs.snapshot.bbolt import BoltFile, Bucket, Corrupt, Leaf
-from etcdpilot.libs.snapshot.records import (
+from etcdpilot.libs.snapshot.key_records import (
     LIVE_SIZE,
     TOMBSTONE_SIZE,
     is_tombstone,

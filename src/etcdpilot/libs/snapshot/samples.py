@@ -8,9 +8,9 @@ from hashlib import sha256
 
 from etcdpilot.libs.key_value import KeyValue
 from etcdpilot.libs.snapshot.bbolt import BoltFile
-from etcdpilot.libs.snapshot.events import record_name
+from etcdpilot.libs.snapshot.event_records import record_name
+from etcdpilot.libs.snapshot.key_records import is_tombstone, key_of, key_value, revision_of
 from etcdpilot.libs.snapshot.mvcc import live_names, newest_record, read_revisions, records
-from etcdpilot.libs.snapshot.records import is_tombstone, key_of, key_value, revision_of
 
 SAMPLES = 8
 UNAPPLIED_ENTRIES = 16  # the sample of a WAL: the first entries that its database lacks

@@ -5,8 +5,8 @@ from dataclasses import dataclass
 
 from etcdpilot.libs.prefixes import PrefixSize, PrefixTally, PrefixTree
 from etcdpilot.libs.snapshot.bbolt import BoltFile
+from etcdpilot.libs.snapshot.key_records import is_tombstone, key_of
 from etcdpilot.libs.snapshot.mvcc import records
-from etcdpilot.libs.snapshot.records import is_tombstone, key_of
 
 
 @dataclass(slots=True)

@@ -8,8 +8,8 @@ from msgspec import Struct
 
 from etcdpilot.libs.key_value import KeyValue
 from etcdpilot.libs.snapshot.bbolt import BoltFile
+from etcdpilot.libs.snapshot.key_records import key_of, key_value
 from etcdpilot.libs.snapshot.key_table import key_table
-from etcdpilot.libs.snapshot.records import key_of, key_value
 from etcdpilot.libs.snapshot.table_values import Tables
 from etcdpilot.libs.snapshot.tables import read_tables
 from etcdpilot.libs.sorted_pages import unequal

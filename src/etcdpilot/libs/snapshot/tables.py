@@ -7,7 +7,7 @@ from contextlib import suppress
 from typing import Any, Literal
 
 from etcdpilot.libs.snapshot.bbolt import BoltFile, Corrupt
-from etcdpilot.libs.snapshot.records import fields
+from etcdpilot.libs.snapshot.key_records import fields
 from etcdpilot.libs.snapshot.table_values import (
     AlarmKind,
     AppliedProgress,

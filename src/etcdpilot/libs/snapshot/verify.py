@@ -13,9 +13,7 @@ from etcdpilot.libs.snapshot.bbolt import BoltFile, Corrupt, TooShort
 from etcdpilot.libs.snapshot.cluster_identity import is_of_cluster
 from etcdpilot.libs.snapshot.hashes import LeafListener, hash_of_keys, read_snapshot
 from etcdpilot.libs.snapshot.mvcc import OutOfRange, key_bucket, read_revisions
-from etcdpilot.libs.snapshot.tables import read_tables
-from etcdpilot.libs.snapshot.trailer import Trailer, read_trailer
-from etcdpilot.libs.snapshot.values import (
+from etcdpilot.libs.snapshot.snapshot_values import (
     Expected,
     Fault,
     FaultKind,
@@ -24,6 +22,8 @@ from etcdpilot.libs.snapshot.values import (
     Snapshot,
     Verdict,
 )
+from etcdpilot.libs.snapshot.tables import read_tables
+from etcdpilot.libs.snapshot.trailer import Trailer, read_trailer
 
 NOTHING = Expected()
 

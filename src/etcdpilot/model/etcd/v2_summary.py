@@ -10,7 +10,7 @@ from etcdpilot.model.sentences import listed
 from etcdpilot.model.units import plural
 
 if TYPE_CHECKING:
-    from etcdpilot.libs.snapshot.values import V2Copy
+    from etcdpilot.libs.snapshot.snapshot_values import V2Copy
 
 NO_HIDDEN_KEYS = (
     "Any v2 keys that begin with _ are missing: only the files of a member show their names."

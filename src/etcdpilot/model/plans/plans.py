@@ -16,8 +16,8 @@ from etcdpilot.model.etcd.answers import MemberEntry
 from etcdpilot.model.facts import Ailment
 from etcdpilot.model.knowledge import Known
 from etcdpilot.model.lost_writes import Loss
-from etcdpilot.model.spec.cluster import ClusterSpec
-from etcdpilot.model.spec.files import Files
+from etcdpilot.model.spec.cluster_spec import ClusterSpec
+from etcdpilot.model.spec.host_files import Files
 from etcdpilot.model.state.membership import Membership
 from etcdpilot.model.state.observation import Observation
 from etcdpilot.model.state.recorded_state import RecordedState

@@ -16,7 +16,7 @@ from etcdpilot.model.advice import mention
 from etcdpilot.model.json_values import TAG, from_json, to_json
 from etcdpilot.model.member_refs import MemberName
 from etcdpilot.model.plans.plans import FileChange, Plan, PlannedStep, Refusal, RetentionCut
-from etcdpilot.model.spec.files import FileSpec, LeafCertificate, Text
+from etcdpilot.model.spec.host_files import FileSpec, LeafCertificate, Text
 from etcdpilot.model.spec.upkeep_policy import AutomaticChange
 from etcdpilot.model.state.membership import Membership, MemberState
 from etcdpilot.model.steps.steps import KeepCopy, Step, with_each_file

@@ -21,9 +21,9 @@ from etcdpilot.libs.key_value import KeyValue
 from etcdpilot.model.advice import Command
 from etcdpilot.model.consent import Consent, ShownCopy
 from etcdpilot.model.etcd.answers import MemberEntry
-from etcdpilot.model.reports.kept_copies import NOT_KEPT, KeptPlace
 from etcdpilot.model.reports.raft_logs import NO_LOG, RaftLog, Relation, compare_logs
 from etcdpilot.model.reports.starts import DataReport, MemberLocation
+from etcdpilot.model.reports.unused_data import NOT_KEPT, KeptPlace
 from etcdpilot.model.state.member_state import majority
 
 if TYPE_CHECKING:

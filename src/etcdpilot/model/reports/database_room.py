@@ -16,7 +16,7 @@ from etcdpilot.model.units import plural, size
 if TYPE_CHECKING:
     from etcdpilot.libs.prefixes import PrefixSize
     from etcdpilot.model.reports.scanned_keys import Contents
-    from etcdpilot.model.spec.cluster import ClusterSpec
+    from etcdpilot.model.spec.cluster_spec import ClusterSpec
 
 NAMED_PREFIXES, NAMED_SHARE = 5, 0.02
 MUCH_HISTORY = 0.15  # of the bytes in use; less may be an error of the estimate

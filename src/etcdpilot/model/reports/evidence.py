@@ -40,17 +40,17 @@ if TYPE_CHECKING:  # `status` imports this too, and has to be quick
     from etcdpilot.model.etcd.v2_api import V2Store
     from etcdpilot.model.findings import Finding
     from etcdpilot.model.plans.plans import Plan
-    from etcdpilot.model.reports.backups import Backups, MissingSchedule
     from etcdpilot.model.reports.disk_room import DiskFillers
     from etcdpilot.model.reports.handshakes import Handshake
     from etcdpilot.model.reports.health_answers import Proof
+    from etcdpilot.model.reports.known_backups import Backups, MissingSchedule
     from etcdpilot.model.reports.logs import LogEvent, RecentLog
     from etcdpilot.model.reports.member_blocks import MemberBlock
     from etcdpilot.model.reports.member_snapshots import MemberSnapshots
     from etcdpilot.model.reports.memory_kills import MemoryKills
     from etcdpilot.model.reports.moved_node import MovedNode
     from etcdpilot.model.reports.past_data_signs import PastData
-    from etcdpilot.model.reports.pods import PodsEvidence
+    from etcdpilot.model.reports.pod_conditions import PodsEvidence
     from etcdpilot.model.reports.reachability import (
         LostMemberProbes,
         OpenConnections,
@@ -59,16 +59,16 @@ if TYPE_CHECKING:  # `status` imports this too, and has to be quick
     )
     from etcdpilot.model.reports.scanned_keys import Contents
     from etcdpilot.model.reports.starts import StartEvidence
-    from etcdpilot.model.spec.cluster import ClusterSpec
+    from etcdpilot.model.spec.cluster_spec import ClusterSpec
     from etcdpilot.model.spec.managers import Manager
     from etcdpilot.model.state.auth_differences import AuthDifferences
     from etcdpilot.model.state.generations import Outdatedness
     from etcdpilot.model.state.indirect_endpoints import Entrance
     from etcdpilot.model.state.observation import HostObservation, ReturnedMember
-    from etcdpilot.model.state.operations import OpenOperation
     from etcdpilot.model.state.rebuild_record import RebuildRecord
     from etcdpilot.model.state.recorded_state import OpenWatches
     from etcdpilot.model.state.serials import ListFault
+    from etcdpilot.model.state.unfinished_operations import OpenOperation
 
 NOT_ASKED = Unknown("it was not asked")
 BACKLOG = 100  # events or watchers; etcd buffers 128 answers for a client that does not read

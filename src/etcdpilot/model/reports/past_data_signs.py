@@ -11,7 +11,7 @@ from msgspec import Struct
 if TYPE_CHECKING:
     from etcdpilot.libs.wal.origin import LogOrigin
     from etcdpilot.model.reports.copies import DataCopy
-    from etcdpilot.model.spec.backups import BackupComparison
+    from etcdpilot.model.spec.backup_settings import BackupComparison
 
 
 class Descent(Enum):

@@ -5,7 +5,7 @@ from collections.abc import Iterable, Iterator, Mapping
 from etcdpilot.model.lost_writes import Loss, LossKind, lacking
 from etcdpilot.model.reports.copies import Copies, DataCopy
 from etcdpilot.model.reports.raft_logs import Relation
-from etcdpilot.model.reports.survivors import loses_least, only_seems_ahead
+from etcdpilot.model.reports.salvaged_copies import loses_least, only_seems_ahead
 from etcdpilot.model.state.restore_record import LogEnd
 
 

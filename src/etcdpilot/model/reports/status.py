@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING
 from msgspec import Struct
 
 from etcdpilot.model.findings import Finding, Severity
-from etcdpilot.model.reports.backups import Backups
+from etcdpilot.model.reports.known_backups import Backups
 from etcdpilot.model.state.membership import Quorum
 
 if TYPE_CHECKING:

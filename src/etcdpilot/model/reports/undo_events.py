@@ -13,7 +13,7 @@ from enum import Enum
 from msgspec import Struct
 
 from etcdpilot.model.reports.copies import DataCopy
-from etcdpilot.model.reports.kept_copies import kept_name, short_name
+from etcdpilot.model.reports.unused_data import kept_name, short_name
 from etcdpilot.model.reports.way_back import as_events
 from etcdpilot.model.state.restore_record import GivenUpCopy
 

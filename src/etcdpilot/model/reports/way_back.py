@@ -6,7 +6,7 @@ from copy import replace
 from msgspec import Struct
 
 from etcdpilot.model.advice import Advice, Command, Remedy
-from etcdpilot.model.reports.kept_copies import short_name
+from etcdpilot.model.reports.unused_data import short_name
 from etcdpilot.model.state.restore_record import GivenUpCopy, Restore
 from etcdpilot.model.steps.restore_steps import RESCUED
 

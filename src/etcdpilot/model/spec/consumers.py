@@ -9,9 +9,9 @@ from msgspec import Struct
 
 from etcdpilot.model.knowledge import Absent, Known, Unknown
 from etcdpilot.model.spec.certificates import CertificateFacts
-from etcdpilot.model.spec.files import FileObservation
+from etcdpilot.model.spec.host_files import FileObservation
 from etcdpilot.model.spec.logins import Ssh
-from etcdpilot.model.spec.pods import PodsSpec
+from etcdpilot.model.spec.pod_spec import PodsSpec
 
 CA, CERTIFICATE, KEY = "ca.crt", "tls.crt", "tls.key"  # as cert-manager names them
 ENDPOINTS, USERNAME, PASSWORD = "endpoints", "username", "password"

@@ -7,7 +7,7 @@ from copy import replace
 
 from msgspec import Struct
 
-from etcdpilot.model.spec.cluster import ClusterSpec, Discovery, Dns, MemberSpec, Static
+from etcdpilot.model.spec.cluster_spec import ClusterSpec, Discovery, Dns, MemberSpec, Static
 
 FIRST_WITH_V3_DISCOVERY = (3, 6)
 

@@ -3,7 +3,7 @@ nothing about their machines."""
 
 from datetime import timedelta
 
-from etcdpilot.model.spec.cluster import (
+from etcdpilot.model.spec.cluster_spec import (
     Automatic,
     CertificateFiles,
     ClientAccess,

@@ -4,7 +4,7 @@ from collections.abc import Iterable, Mapping
 from copy import replace
 
 from etcdpilot.model.errors import Refused
-from etcdpilot.model.spec.cluster import UNREAD_ADDRESS, ClusterSpec, MemberSpec
+from etcdpilot.model.spec.cluster_spec import UNREAD_ADDRESS, ClusterSpec, MemberSpec
 
 # name: (interface, address), as the state directory keeps them: another interface in the file is
 # read again

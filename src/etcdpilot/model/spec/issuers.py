@@ -14,7 +14,7 @@ from etcdpilot.libs.pem_text import plain_certificates
 if TYPE_CHECKING:
     from etcdpilot.model.findings import Finding
     from etcdpilot.model.spec.certificates import CertificateFacts, Purpose
-    from etcdpilot.model.spec.files import FileObservation, ProvidedFile
+    from etcdpilot.model.spec.host_files import FileObservation, ProvidedFile
 
 IMPORTED = "imported"  # the folder of the state directory for certificates from `pki import`
 OPERATOR_PAIR = "operator"  # the client certificate of etcdpilot

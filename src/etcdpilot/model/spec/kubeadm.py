@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING
 from etcdpilot.model.advice import Act, Command, Remedy
 
 if TYPE_CHECKING:
-    from etcdpilot.model.spec.cluster import ClusterSpec, MemberSpec
+    from etcdpilot.model.spec.cluster_spec import ClusterSpec, MemberSpec
 
 USUAL_DIRECTORY = "/etc/kubernetes/pki"
 AUTHORITY_NAME = "etcd-ca"

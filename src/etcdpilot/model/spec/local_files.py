@@ -5,8 +5,8 @@ from enum import Enum
 
 from msgspec import Struct
 
-from etcdpilot.model.spec.backups import StoreSpec
-from etcdpilot.model.spec.cluster import ClusterSpec, Directory
+from etcdpilot.model.spec.backup_settings import StoreSpec
+from etcdpilot.model.spec.cluster_spec import ClusterSpec, Directory
 from etcdpilot.model.spec.issuers import GivenFiles, secret_of
 from etcdpilot.model.spec.logins import Ssh
 

@@ -9,7 +9,7 @@ from msgspec import Struct
 
 from etcdpilot.model.advice import Act, Command, Placeholder, Remedy, ShellSyntax, Word, instruct
 from etcdpilot.model.spec.managers import BACKUP_FIRST, Manager, copy_first, name_of
-from etcdpilot.model.spec.pods import GROUP
+from etcdpilot.model.spec.pod_spec import GROUP
 
 RETAIN = '{"spec":{"persistentVolumeReclaimPolicy":"Retain"}}'
 RELEASE = '{"metadata":{"finalizers":null}}'

@@ -8,7 +8,7 @@ from enum import Enum
 from msgspec import Struct
 
 from etcdpilot.model.advice import Command
-from etcdpilot.model.spec.pods import GROUP
+from etcdpilot.model.spec.pod_spec import GROUP
 
 VERSION = "v1alpha1"
 MOST_MEMBERS = 9

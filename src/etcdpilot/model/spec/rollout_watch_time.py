@@ -2,7 +2,7 @@
 
 from datetime import timedelta
 
-from etcdpilot.model.spec.backups import duration_of
+from etcdpilot.model.spec.backup_settings import duration_of
 
 WATCH_VARIABLE = "ETCDPILOT_WATCH_AFTER_CHANGE"
 LONGEST_WATCH = timedelta(minutes=30)  # the operator ends a round that is silent for an hour

@@ -2,7 +2,7 @@
 
 from msgspec import Struct
 
-from etcdpilot.model.spec.backups import StoreSpec
+from etcdpilot.model.spec.backup_settings import StoreSpec
 
 KEYS_VARIABLE = "ETCDPILOT_DECRYPT_WITH"
 

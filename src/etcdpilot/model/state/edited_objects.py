@@ -3,7 +3,7 @@
 from msgspec import Struct
 
 from etcdpilot.model.advice import Command, Remedy
-from etcdpilot.model.spec.pods import GROUP
+from etcdpilot.model.spec.pod_spec import GROUP
 
 # Has a digest of our fields as we wrote them. With any other value, the object counts as edited.
 WRITTEN_ANNOTATION = f"{GROUP}/written"

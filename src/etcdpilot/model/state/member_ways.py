@@ -17,7 +17,7 @@ from etcdpilot.model.etcd.answers import MemberEntry
 from etcdpilot.model.etcd.releases import OLDEST_LINE, OLDEST_TO_UPGRADE, lines_up_to
 from etcdpilot.model.etcd.versions import Version
 from etcdpilot.model.facts import Ailment, Fix
-from etcdpilot.model.spec.cluster import ClusterSpec, Directory
+from etcdpilot.model.spec.cluster_spec import ClusterSpec, Directory
 from etcdpilot.model.spec.managers import Manager
 from etcdpilot.model.state.membership import Membership, MemberState, quorum_risk
 

@@ -18,12 +18,12 @@ from etcdpilot.model.state.membership import Membership
 
 if TYPE_CHECKING:
     from etcdpilot.model.spec.certificates import CertificateFacts
-    from etcdpilot.model.spec.cluster import MemberSpec
+    from etcdpilot.model.spec.cluster_spec import MemberSpec
     from etcdpilot.model.spec.consumers import ConsumerObservation
-    from etcdpilot.model.spec.files import FileObservation
+    from etcdpilot.model.spec.host_files import FileObservation
     from etcdpilot.model.spec.users import AuthObservation
     from etcdpilot.model.state.kubeadm_node_state import NodeObservation
-    from etcdpilot.model.state.pods import MemberPod
+    from etcdpilot.model.state.pod_state import MemberPod
     from etcdpilot.model.state.recorded_state import LastRun
     from etcdpilot.model.state.used_certificates import UsedCertificate
 

@@ -15,7 +15,7 @@ from typing import TYPE_CHECKING, Protocol
 from msgspec import Struct
 
 from etcdpilot.libs.identifiers import as_hex, cluster_id, member_id
-from etcdpilot.libs.snapshot.values import KeysHash
+from etcdpilot.libs.snapshot.snapshot_values import KeysHash
 from etcdpilot.model.advice import Advice, Command, Remedy, mention
 from etcdpilot.model.etcd.space import DEFAULT_QUOTA as DEFAULT_QUOTA
 from etcdpilot.model.etcd.versions import Version

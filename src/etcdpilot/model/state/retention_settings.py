@@ -7,8 +7,14 @@ from datetime import timedelta
 from msgspec import Struct
 from msgspec.structs import asdict, astuple
 
-from etcdpilot.libs.snapshot.values import RetentionPolicy
-from etcdpilot.model.spec.backups import UNITS, BackupSpec, OnMembers, StreamSpec, duration_of
+from etcdpilot.libs.snapshot.snapshot_values import RetentionPolicy
+from etcdpilot.model.spec.backup_settings import (
+    UNITS,
+    BackupSpec,
+    OnMembers,
+    StreamSpec,
+    duration_of,
+)
 from etcdpilot.model.state.generations import Settings
 
 KEEP, STREAM_KEEP, MEMBERS_KEEP = "backup.keep", "backup.stream.keep", "backup.on-members.keep"

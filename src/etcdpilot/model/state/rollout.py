@@ -9,7 +9,7 @@ from msgspec import Struct
 
 from etcdpilot.model.etcd.versions import Version
 from etcdpilot.model.facts import DRIFT
-from etcdpilot.model.spec.cluster import ClusterSpec
+from etcdpilot.model.spec.cluster_spec import ClusterSpec
 
 TAKE_BACK = (
     "Take the change back in the cluster file, or correct it. If etcd crashed for another reason, "

@@ -17,7 +17,7 @@ from etcdpilot.model.spec.revocations import serial_text
 
 if TYPE_CHECKING:
     from etcdpilot.model.spec.certificates import CertificateFacts
-    from etcdpilot.model.spec.cluster import MemberSpec
+    from etcdpilot.model.spec.cluster_spec import MemberSpec
     from etcdpilot.model.spec.consumers import ConsumerSpec
 
 

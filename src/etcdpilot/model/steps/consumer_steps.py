@@ -1,7 +1,7 @@
 """Steps that keep the cluster's consumers working, such as Patroni and kube-apiserver."""
 
 from etcdpilot.model.sentences import listed
-from etcdpilot.model.spec.files import FileSpec, LeafCertificate
+from etcdpilot.model.spec.host_files import FileSpec, LeafCertificate
 from etcdpilot.model.steps.step_facts import NO_EFFECT, HasReason, KeepsMembership, Trait
 
 

@@ -9,7 +9,7 @@ from copy import replace
 
 from etcdpilot.model.member_refs import retired
 from etcdpilot.model.sentences import listed
-from etcdpilot.model.spec.files import FileSpec, LeafCertificate
+from etcdpilot.model.spec.host_files import FileSpec, LeafCertificate
 from etcdpilot.model.spec.plan_phrases import FOR_HOSTS, Wording
 from etcdpilot.model.spec.revocations import LIST_FILE
 from etcdpilot.model.state.membership import Membership, MemberState

@@ -6,7 +6,7 @@ from collections.abc import Awaitable, Iterator, Sequence
 from copy import replace
 from datetime import datetime
 
-from etcdpilot.drivers.registry import driver_of
+from etcdpilot.drivers.driver_registry import driver_of
 from etcdpilot.etcd.cluster_connection import ClusterConnection
 from etcdpilot.hosts.cluster_hosts import ClusterHosts
 from etcdpilot.hosts.foreign.this_machine import LocalMachine
@@ -32,7 +32,7 @@ from etcdpilot.model.reports.certificate_rows import (
     is_ending,
 )
 from etcdpilot.model.spec.certificates import CertificateFacts, Purpose
-from etcdpilot.model.spec.cluster import ClusterSpec, MemberSpec
+from etcdpilot.model.spec.cluster_spec import ClusterSpec, MemberSpec
 from etcdpilot.model.spec.consumers import ConsumerSpec
 from etcdpilot.model.state.client_addresses import ClientAddresses
 from etcdpilot.model.state.observation import HostObservation

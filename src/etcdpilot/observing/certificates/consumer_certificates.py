@@ -5,13 +5,13 @@ from collections.abc import Iterable, Sequence
 from contextlib import suppress
 from functools import partial
 
-from etcdpilot.drivers.interface import Driver
+from etcdpilot.drivers.driver_interface import Driver
 from etcdpilot.model.errors import HostFailed, Refused
 from etcdpilot.model.knowledge import Unknown
 from etcdpilot.model.spec import kubeadm
 from etcdpilot.model.spec.certificates import Purpose
 from etcdpilot.model.spec.consumers import ConsumerSpec, Program
-from etcdpilot.model.spec.files import FileObservation
+from etcdpilot.model.spec.host_files import FileObservation
 from etcdpilot.model.state.observation import HostObservation
 from etcdpilot.model.state.used_certificates import UsedCertificate
 from etcdpilot.observing.installed.dated_certificates import content_of

@@ -21,8 +21,8 @@ from etcdpilot.model.errors import SpecError
 from etcdpilot.model.findings import Finding, Severity
 from etcdpilot.model.inputs import PEM_FILE
 from etcdpilot.model.spec.certificates import CertificateFacts, Purpose
-from etcdpilot.model.spec.cluster import ClusterSpec, MemberSpec
-from etcdpilot.model.spec.files import FileObservation, ProvidedFile
+from etcdpilot.model.spec.cluster_spec import ClusterSpec, MemberSpec
+from etcdpilot.model.spec.host_files import FileObservation, ProvidedFile
 from etcdpilot.model.spec.issuers import (
     IMPORTED,
     OPERATOR_PAIR,

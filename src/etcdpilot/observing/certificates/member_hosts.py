@@ -10,8 +10,8 @@ from etcdpilot.hosts.cluster_hosts import ClusterHosts
 from etcdpilot.libs.prompts import timeout_after_questions
 from etcdpilot.model.errors import HostFailed
 from etcdpilot.model.knowledge import Known, Unknown
-from etcdpilot.model.spec.cluster import ClusterSpec
-from etcdpilot.model.spec.files import AuthorityBundle, FileSpec, Text
+from etcdpilot.model.spec.cluster_spec import ClusterSpec
+from etcdpilot.model.spec.host_files import AuthorityBundle, FileSpec, Text
 from etcdpilot.model.state.observation import HostObservation
 from etcdpilot.observing.installed.local_consumers import FILES
 from etcdpilot.observing.members.cluster_observation import Files, look

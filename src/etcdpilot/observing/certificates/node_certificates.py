@@ -4,11 +4,11 @@ import asyncio
 from collections.abc import Iterable
 from datetime import datetime
 
-from etcdpilot.drivers.registry import driver_of
+from etcdpilot.drivers.driver_registry import driver_of
 from etcdpilot.files.user_files import clean_pem
 from etcdpilot.hosts.cluster_hosts import ClusterHosts
 from etcdpilot.model.errors import HostFailed, SpecError
-from etcdpilot.model.spec.cluster import ClusterSpec
+from etcdpilot.model.spec.cluster_spec import ClusterSpec
 from etcdpilot.pki.certificate_parser import read_certificates
 from etcdpilot.state.directory import KeptPair
 

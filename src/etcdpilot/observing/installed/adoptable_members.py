@@ -8,7 +8,7 @@ from contextlib import suppress
 from copy import replace
 from functools import partial
 
-from etcdpilot.drivers.registry import driver_of
+from etcdpilot.drivers.driver_registry import driver_of
 from etcdpilot.hosts.cluster_hosts import ClusterHosts
 from etcdpilot.hosts.foreign import static_pods
 from etcdpilot.hosts.foreign.remote_machine import read_from
@@ -22,7 +22,7 @@ from etcdpilot.model.etcd.versions import PATTERN as RELEASE
 from etcdpilot.model.knowledge import Known
 from etcdpilot.model.member_refs import retired
 from etcdpilot.model.reports.starts import DataReport, MemberLocation, StartEvidence
-from etcdpilot.model.spec.cluster import ClusterSpec
+from etcdpilot.model.spec.cluster_spec import ClusterSpec
 from etcdpilot.model.spec.containers import Engine
 from etcdpilot.model.spec.embedded_etcd import Embedded
 from etcdpilot.model.spec.logins import HostArgument

@@ -11,7 +11,7 @@ from etcdpilot.hosts.foreign.static_pods import read_config
 from etcdpilot.model.errors import HostFailed, Refused, SpecError
 from etcdpilot.model.inputs import CONSUMER_TEMPLATE
 from etcdpilot.model.knowledge import Absent, Known, Unknown
-from etcdpilot.model.spec.cluster import ClusterSpec
+from etcdpilot.model.spec.cluster_spec import ClusterSpec
 from etcdpilot.model.spec.consumers import (
     ENDPOINTS,
     PASSWORD,

@@ -14,7 +14,7 @@ from etcdpilot.model.knowledge import Known, Unknown
 from etcdpilot.model.state.used_certificates import MISSING, Content, DatedCertificates
 
 if TYPE_CHECKING:
-    from etcdpilot.model.spec.files import FileObservation
+    from etcdpilot.model.spec.host_files import FileObservation
 
 
 def certificates_in(data: bytes) -> Content:

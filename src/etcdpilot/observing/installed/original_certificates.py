@@ -4,10 +4,10 @@ it, and only its own options say where they are."""
 from contextlib import suppress
 from copy import replace
 
-from etcdpilot.drivers.registry import driver_of
+from etcdpilot.drivers.driver_registry import driver_of
 from etcdpilot.hosts.cluster_hosts import ClusterHosts
 from etcdpilot.model.knowledge import Absent, Known, Unknown
-from etcdpilot.model.spec.cluster import ClusterSpec
+from etcdpilot.model.spec.cluster_spec import ClusterSpec
 from etcdpilot.model.state.installed import InstalledMember, MachineAccess
 from etcdpilot.model.state.observation import HostObservation
 from etcdpilot.model.state.used_certificates import UsedCertificate, named_files

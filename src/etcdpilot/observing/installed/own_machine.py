@@ -21,7 +21,7 @@ from etcdpilot.model.addresses import is_own_machine
 from etcdpilot.model.errors import SpecError
 from etcdpilot.model.etcd.peer_urls import urls_in
 from etcdpilot.model.spec.certificates import CLIENT_AUTH, CertificateFacts
-from etcdpilot.model.spec.cluster import ClientAccess
+from etcdpilot.model.spec.cluster_spec import ClientAccess
 from etcdpilot.model.state.installed import InstalledMember, MachineAccess
 from etcdpilot.observing.installed.installations import certificate_at, find_etcds
 from etcdpilot.observing.installed.machine_files import why_unread

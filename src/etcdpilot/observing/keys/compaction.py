@@ -6,8 +6,8 @@ The present keys do not show that. Their values may have been larger, and others
 import asyncio
 from contextlib import aclosing
 
-from etcdpilot.etcd.client import CoreClient
-from etcdpilot.etcd.errors import EtcdError
+from etcdpilot.etcd.call_errors import EtcdError
+from etcdpilot.etcd.core_client import CoreClient
 from etcdpilot.etcd.keys import END_OF_KEYS
 from etcdpilot.etcd.recipes.all_changes import answers_from
 from etcdpilot.libs.key_value import KeyValue

@@ -5,14 +5,14 @@ from __future__ import annotations
 import asyncio
 from typing import TYPE_CHECKING
 
-from etcdpilot.etcd.errors import Compacted
+from etcdpilot.etcd.call_errors import Compacted
 from etcdpilot.etcd.keys import END_OF_KEYS
 from etcdpilot.libs.key_value import KeyValue
 from etcdpilot.model.etcd.answers import EventType, WatchEvent, WatchProgress
 
 if TYPE_CHECKING:
     from etcdpilot.etcd.api.watch import Watcher
-    from etcdpilot.etcd.client import CoreClient
+    from etcdpilot.etcd.core_client import CoreClient
 
 # How long the watch of a history must be quiet: etcd sends what is old every 100 ms.
 QUIET_SECONDS, LONGEST_SECONDS = 0.35, 30.0

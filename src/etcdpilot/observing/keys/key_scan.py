@@ -16,7 +16,7 @@ from typing import TYPE_CHECKING
 from etcdpilot.etcd import etcd_pb2 as pb
 from etcdpilot.etcd.api import responses
 from etcdpilot.etcd.api.range_pages import Pager
-from etcdpilot.etcd.errors import Compacted, Denied, Unsupported
+from etcdpilot.etcd.call_errors import Compacted, Denied, Unsupported
 from etcdpilot.etcd.keys import END_OF_KEYS
 from etcdpilot.libs.key_value import KeyValue
 from etcdpilot.libs.kubernetes.damage import DamagedObject, DamageSearch, can_be_decoded
@@ -28,7 +28,7 @@ from etcdpilot.observing.keys.key_history import oldest_revision
 from etcdpilot.observing.members.member_status import cause_of
 
 if TYPE_CHECKING:
-    from etcdpilot.etcd.client import CoreClient
+    from etcdpilot.etcd.core_client import CoreClient
 
 SECONDS = 30.0  # for one request
 AT_ONCE = 32

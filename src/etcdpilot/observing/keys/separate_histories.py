@@ -9,10 +9,10 @@ from itertools import compress, product
 
 from etcdpilot.etcd.api.range_pages import Pager
 from etcdpilot.etcd.api.txn import SortBy
-from etcdpilot.etcd.client import CoreClient
-from etcdpilot.etcd.errors import Compacted
+from etcdpilot.etcd.call_errors import Compacted
+from etcdpilot.etcd.core_client import CoreClient
 from etcdpilot.libs.key_value import KeyValue
-from etcdpilot.libs.snapshot.records import key_of
+from etcdpilot.libs.snapshot.key_records import key_of
 from etcdpilot.libs.snapshot.samples import SAMPLES, UNAPPLIED_ENTRIES, digested, have_diverged
 from etcdpilot.libs.sorted_pages import unequal
 from etcdpilot.model.errors import ClusterFailed

@@ -11,11 +11,11 @@ from pathlib import Path
 
 from msgspec import Struct
 
-from etcdpilot.etcd.client import CoreClient
-from etcdpilot.etcd.errors import NotFound, Unsupported
+from etcdpilot.etcd.call_errors import NotFound, Unsupported
+from etcdpilot.etcd.core_client import CoreClient
 from etcdpilot.libs.snapshot.bbolt import BoltFile
+from etcdpilot.libs.snapshot.key_records import key_of, key_value
 from etcdpilot.libs.snapshot.key_table import KeyTable, key_table
-from etcdpilot.libs.snapshot.records import key_of, key_value
 from etcdpilot.libs.snapshot.table_values import StoredRole, Tables
 from etcdpilot.libs.snapshot.tables import read_tables
 from etcdpilot.libs.sorted_pages import unequal

@@ -14,8 +14,8 @@ from contextlib import asynccontextmanager, suppress
 from functools import partial
 from typing import TYPE_CHECKING
 
+from etcdpilot.etcd.call_errors import Denied
 from etcdpilot.etcd.cluster_connection import ClusterConnection
-from etcdpilot.etcd.errors import Denied
 from etcdpilot.etcd.v2 import v2_client as v2_api
 from etcdpilot.etcd.v2.v2_store_client import V2Client
 from etcdpilot.hosts.data_directory.v2_store import HIDDEN, hidden_keys
@@ -27,7 +27,7 @@ from etcdpilot.observing.probes.same_subject import MemberSession
 
 if TYPE_CHECKING:
     from etcdpilot.hosts.cluster_hosts import ClusterHosts
-    from etcdpilot.model.spec.cluster import ClusterSpec
+    from etcdpilot.model.spec.cluster_spec import ClusterSpec
 
 LOGIN = "ETCDPILOT_V2_USER"
 QUORUM_SECONDS = 5.0
@@ -41,7 +41,7 @@ class V2LoginNeeded(ClusterFailed):
 
 def hidden_on_hosts(wanted: ClusterSpec, hosts: ClusterHosts) -> HiddenKeys | None:
     async def search(name: str) -> frozenset[str] | None:
-        from etcdpilot.drivers.registry import driver_of
+        from etcdpilot.drivers.driver_registry import driver_of
 
         if name not in wanted.names:
             return None

@@ -9,7 +9,7 @@ from etcdpilot.etcd.cluster_connection import ClusterConnection
 from etcdpilot.model.knowledge import Known, Unknown
 from etcdpilot.model.reports.depth import Depth
 from etcdpilot.model.reports.evidence import ClusterEvidence, Inquiry
-from etcdpilot.model.spec.cluster import Roster
+from etcdpilot.model.spec.cluster_spec import Roster
 from etcdpilot.model.state.observation import EtcdObservation
 from etcdpilot.model.state.recorded_state import RecordedState
 from etcdpilot.observing.members.inquiry import inquire

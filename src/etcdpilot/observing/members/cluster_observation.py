@@ -3,14 +3,14 @@
 import asyncio
 from collections.abc import Mapping
 
-from etcdpilot.drivers.registry import driver_of
+from etcdpilot.drivers.driver_registry import driver_of
 from etcdpilot.etcd.cluster_connection import ClusterConnection
 from etcdpilot.hosts.cluster_hosts import ClusterHosts
-from etcdpilot.kube.interface import KubeFailed
+from etcdpilot.kube.api_types import KubeFailed
 from etcdpilot.model.errors import HostFailed
 from etcdpilot.model.knowledge import Known, Unknown
-from etcdpilot.model.spec.cluster import ClusterSpec
-from etcdpilot.model.spec.files import FileSpec
+from etcdpilot.model.spec.cluster_spec import ClusterSpec
+from etcdpilot.model.spec.host_files import FileSpec
 from etcdpilot.model.state.observation import EtcdObservation, HostObservation, Observation
 from etcdpilot.model.state.recorded_state import RecordedState
 from etcdpilot.observing.members.inquiry import inquire

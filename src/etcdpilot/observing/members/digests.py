@@ -27,7 +27,7 @@ from google_crc32c import value as crc32c
 from msgspec import Struct
 
 from etcdpilot.etcd.api.range_pages import FIRST_PAGE, SENDING_SECONDS, Pager
-from etcdpilot.etcd.errors import Compacted, Denied, NotFound, Unsupported
+from etcdpilot.etcd.call_errors import Compacted, Denied, NotFound, Unsupported
 from etcdpilot.etcd.keys import key_range
 from etcdpilot.etcd.transport.probe_deadlines import scaled
 from etcdpilot.hosts.concurrency import gather_all
@@ -56,7 +56,7 @@ from etcdpilot.observing.probes.served_records import records_in
 
 if TYPE_CHECKING:
     from etcdpilot.etcd import etcd_pb2 as pb
-    from etcdpilot.etcd.client import CoreClient
+    from etcdpilot.etcd.core_client import CoreClient
 
 ANSWER_SECONDS, PATIENT_SECONDS = 2.0, 60.0  # for one call
 TABLE_SECONDS = 10.0  # for one request for users or roles, which needs the quorum

@@ -5,13 +5,13 @@ from __future__ import annotations
 import asyncio
 from typing import TYPE_CHECKING
 
+from etcdpilot.etcd.call_errors import Denied, Rejected, Unsupported
 from etcdpilot.etcd.cluster_connection import ClusterConnection
-from etcdpilot.etcd.errors import Denied, Rejected, Unsupported
 from etcdpilot.model.errors import ClusterFailed
 from etcdpilot.model.etcd.answers import Permission
 from etcdpilot.model.etcd.capabilities import Capability
 from etcdpilot.model.knowledge import Known, Unknown
-from etcdpilot.model.spec.cluster import ClusterSpec
+from etcdpilot.model.spec.cluster_spec import ClusterSpec
 from etcdpilot.model.spec.users import (
     ROOT,
     AuthObservation,

@@ -7,15 +7,15 @@ from copy import replace
 
 from msgspec import Struct
 
+from etcdpilot.etcd.call_errors import Denied, Unavailable
 from etcdpilot.etcd.cluster_connection import ClusterConnection
 from etcdpilot.etcd.endpoints import Endpoint
-from etcdpilot.etcd.errors import Denied, Unavailable
 from etcdpilot.etcd.transport.probe_deadlines import scaled
 from etcdpilot.libs.identifiers import as_hex
 from etcdpilot.model.errors import ClusterFailed
 from etcdpilot.model.etcd.answers import MemberEntry, MemberList, MemberStatus
 from etcdpilot.model.knowledge import Known, Unknown
-from etcdpilot.model.spec.cluster import PLAIN_NAME, Roster, RosterEntry
+from etcdpilot.model.spec.cluster_spec import PLAIN_NAME, Roster, RosterEntry
 from etcdpilot.model.state.indirect_endpoints import Entrance
 from etcdpilot.model.state.member_state import DoesNotRead
 from etcdpilot.observing.members.entrance_probes import (

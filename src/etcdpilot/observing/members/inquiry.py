@@ -26,7 +26,7 @@ from etcdpilot.observing.members.member_status import ANSWER_SECONDS, CROSSINGS,
 from etcdpilot.observing.members.signs import Hosts, first_inquiry, with_reported_signs
 
 if TYPE_CHECKING:
-    from etcdpilot.model.spec.cluster import Roster
+    from etcdpilot.model.spec.cluster_spec import Roster
     from etcdpilot.model.state.indirect_endpoints import Entrance
     from etcdpilot.model.state.observation import EtcdObservation
     from etcdpilot.model.state.recorded_state import RecordedState

@@ -11,8 +11,8 @@ from collections.abc import Awaitable, Callable, Sequence
 from copy import replace
 from typing import TYPE_CHECKING
 
+from etcdpilot.etcd.call_errors import Rejected
 from etcdpilot.etcd.cluster_connection import ClusterConnection
-from etcdpilot.etcd.errors import Rejected
 from etcdpilot.etcd.transport.probe_deadlines import scaled
 from etcdpilot.model.errors import ClusterFailed
 from etcdpilot.model.knowledge import Known
@@ -22,7 +22,7 @@ from etcdpilot.observing.members.entrance_probes import client_endpoint
 from etcdpilot.observing.members.member_status import DECIDING_SECONDS, read_a_key
 
 if TYPE_CHECKING:
-    from etcdpilot.etcd.client import CoreClient
+    from etcdpilot.etcd.core_client import CoreClient
 
 FIRST_SECONDS = 1.0
 ANY_LEASE = 1  # the leader answers for a lease that does not exist, too

@@ -9,8 +9,8 @@ from copy import replace
 from datetime import UTC, datetime
 from functools import partial
 
-from etcdpilot.etcd.client import CoreClient
 from etcdpilot.etcd.cluster_connection import ClusterConnection
+from etcdpilot.etcd.core_client import CoreClient
 from etcdpilot.etcd.endpoints import Endpoint
 from etcdpilot.etcd.transport.probe_deadlines import scaled
 from etcdpilot.etcd.transport.tls_context import system_authorities
@@ -25,7 +25,7 @@ from etcdpilot.model.reports.evidence import (
     MemberEvidence,
 )
 from etcdpilot.model.reports.handshakes import HandshakeOutcome
-from etcdpilot.model.spec.cluster import Roster
+from etcdpilot.model.spec.cluster_spec import Roster
 from etcdpilot.model.state.member_state import Port, majority
 from etcdpilot.model.state.observation import EtcdObservation, OfFormerCluster
 from etcdpilot.model.unreachable import NoAnswer

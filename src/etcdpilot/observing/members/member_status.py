@@ -7,9 +7,9 @@ from collections.abc import Awaitable, Callable, Iterable, Set
 from copy import replace
 from typing import TYPE_CHECKING
 
+from etcdpilot.etcd.call_errors import Denied, EtcdError
 from etcdpilot.etcd.cluster_connection import CONNECT_SECONDS, ClusterConnection
 from etcdpilot.etcd.endpoints import Endpoint
-from etcdpilot.etcd.errors import Denied, EtcdError
 from etcdpilot.etcd.transport.dialer import opening_seconds
 from etcdpilot.etcd.transport.probe_deadlines import scaled
 from etcdpilot.libs.identifiers import as_hex
@@ -30,7 +30,7 @@ from etcdpilot.model.unreachable import NoAnswer
 from etcdpilot.observing.members.raft_roles import QUICK_BYTES, THOROUGH_BYTES, with_raft_roles
 
 if TYPE_CHECKING:  # with gRPC
-    from etcdpilot.etcd.client import CoreClient
+    from etcdpilot.etcd.core_client import CoreClient
 
 
 # `status` must answer within a second. A command that changes the cluster waits longer, because it

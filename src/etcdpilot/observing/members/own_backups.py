@@ -12,16 +12,16 @@ from collections.abc import Sequence
 from copy import replace
 from typing import TYPE_CHECKING, NamedTuple
 
+from etcdpilot.etcd.call_errors import Compacted, Denied
 from etcdpilot.etcd.cluster_connection import ClusterConnection
-from etcdpilot.etcd.errors import Compacted, Denied
 from etcdpilot.etcd.transport.probe_deadlines import scaled
 from etcdpilot.libs.identifiers import as_hex
 from etcdpilot.model.errors import EtcdpilotError
-from etcdpilot.model.spec.backups import BackupComparison, BackupMark, LastWrite
+from etcdpilot.model.spec.backup_settings import BackupComparison, BackupMark, LastWrite
 from etcdpilot.observing.members.member_status import read_a_key
 
 if TYPE_CHECKING:
-    from etcdpilot.etcd.client import CoreClient
+    from etcdpilot.etcd.core_client import CoreClient
 
 ANSWER_SECONDS = 2.0
 

@@ -13,7 +13,7 @@ from etcdpilot.model.knowledge import Known, Unknown
 from etcdpilot.model.member_refs import plain_name, retired
 from etcdpilot.model.reports.evidence import Inquiry, MemberEvidence, MemberMetrics
 from etcdpilot.model.reports.handshakes import NOT_FOR_US, HandshakeOutcome
-from etcdpilot.model.spec.cluster import Roster, RosterEntry
+from etcdpilot.model.spec.cluster_spec import Roster, RosterEntry
 from etcdpilot.model.state.member_state import Denial, DoesNotRead, Port, Signs, Standing
 from etcdpilot.model.state.membership import Membership, MemberState
 from etcdpilot.model.state.observation import EtcdObservation, HostObservation, OfFormerCluster

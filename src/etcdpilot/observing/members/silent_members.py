@@ -14,7 +14,7 @@ from etcdpilot.model.errors import ClusterFailed, SpecError
 from etcdpilot.model.etcd.answers import MemberEntry
 from etcdpilot.model.knowledge import Known, Unknown
 from etcdpilot.model.reports.evidence import MemberEvidence, MemberMetrics
-from etcdpilot.model.spec.cluster import Roster
+from etcdpilot.model.spec.cluster_spec import Roster
 from etcdpilot.model.state.indirect_endpoints import Entrance, Sighting
 from etcdpilot.model.state.member_state import Port, Signs
 from etcdpilot.model.unreachable import NoAnswer

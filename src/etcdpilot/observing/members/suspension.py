@@ -2,10 +2,10 @@
 
 import time
 
-from etcdpilot.drivers.interface import Driver
+from etcdpilot.drivers.driver_interface import Driver
 from etcdpilot.etcd.transport import dialer
 from etcdpilot.model.addresses import MemberUrl
-from etcdpilot.model.spec.cluster import MemberSpec
+from etcdpilot.model.spec.cluster_spec import MemberSpec
 from etcdpilot.model.state.observation import HostObservation
 
 GLANCE_SECONDS = 0.2

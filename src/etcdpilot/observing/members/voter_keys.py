@@ -12,7 +12,7 @@ from etcdpilot.model.etcd.answers import AlarmType
 from etcdpilot.model.etcd.comparison import ALONE, Digests, Effort, outliers_in
 from etcdpilot.model.knowledge import Unknown
 from etcdpilot.model.plans.agreement import SILENT, Voters
-from etcdpilot.model.spec.cluster import Roster
+from etcdpilot.model.spec.cluster_spec import Roster
 from etcdpilot.observing.members.digests import AnsweringMember, digests_of
 from etcdpilot.observing.members.member_status import DECIDING_SECONDS, ask
 

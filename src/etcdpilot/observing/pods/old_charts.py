@@ -5,13 +5,13 @@ import re
 from collections.abc import Callable, Iterator
 
 from etcdpilot.etcd.endpoints import DEFAULT_PORT
-from etcdpilot.kube import interface as kinds
-from etcdpilot.kube.client import KubeApi
-from etcdpilot.kube.interface import KubeForbidden, KubeKind, KubeObject
+from etcdpilot.kube import api_types as kinds
+from etcdpilot.kube.api_client import KubeApi
+from etcdpilot.kube.api_types import KubeForbidden, KubeKind, KubeObject
 from etcdpilot.kube.objects import items, name_of, part, selects, selects_pods, target_of
 from etcdpilot.model.errors import Refused, SpecError
-from etcdpilot.model.spec.cluster import ClusterSpec
-from etcdpilot.model.spec.pods import CLUSTER_LABEL, PodsSpec
+from etcdpilot.model.spec.cluster_spec import ClusterSpec
+from etcdpilot.model.spec.pod_spec import CLUSTER_LABEL, PodsSpec
 from etcdpilot.model.state.old_chart import KEEP_NAMES, OldChart
 from etcdpilot.observing.pods.pod_access import endpoints_in
 from etcdpilot.observing.pods.pod_groups import planned_pod

@@ -11,7 +11,7 @@ from datetime import UTC, datetime
 from etcdpilot.etcd.cluster_connection import TlsCredentials
 from etcdpilot.etcd.endpoints import DEFAULT_PORT, Endpoint
 from etcdpilot.files.user_files import clean_pem
-from etcdpilot.kube.interface import SECRET, KubeFailed
+from etcdpilot.kube.api_types import SECRET, KubeFailed
 from etcdpilot.kube.objects import name_of, part
 from etcdpilot.model.addresses import is_own_machine
 from etcdpilot.model.errors import SpecError

@@ -6,8 +6,8 @@ from contextlib import suppress
 
 from msgspec import Struct
 
-from etcdpilot.kube.client import KubeApi
-from etcdpilot.kube.interface import (
+from etcdpilot.kube.api_client import KubeApi
+from etcdpilot.kube.api_types import (
     POD,
     SERVICE,
     STATEFUL_SET,

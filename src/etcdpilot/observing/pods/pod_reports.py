@@ -7,8 +7,8 @@ from collections.abc import Awaitable, Mapping, Sequence
 from copy import replace
 from datetime import timedelta
 
-from etcdpilot.kube.client import KubeApi
-from etcdpilot.kube.interface import BUDGET, EVENT, POD, SERVICE, KubeFailed, KubeObject
+from etcdpilot.kube.api_client import KubeApi
+from etcdpilot.kube.api_types import BUDGET, EVENT, POD, SERVICE, KubeFailed, KubeObject
 from etcdpilot.kube.objects import (
     BLOCKING_EVENTS,
     IMAGE_FAILURES,
@@ -26,7 +26,7 @@ from etcdpilot.kube.objects import (
 from etcdpilot.model.knowledge import Known, Unknown
 from etcdpilot.model.redaction import redacted, redacted_command
 from etcdpilot.model.reports.member_blocks import FailedProbe, QuotedLine
-from etcdpilot.model.reports.pods import (
+from etcdpilot.model.reports.pod_conditions import (
     ContainerEnd,
     PodBudget,
     PodCondition,
@@ -37,7 +37,7 @@ from etcdpilot.model.reports.pods import (
 )
 from etcdpilot.model.sentences import clean
 from etcdpilot.model.spec.pod_manager import Kubectl
-from etcdpilot.model.spec.pods import MEMBER_LABEL, PodsSpec, amount
+from etcdpilot.model.spec.pod_spec import MEMBER_LABEL, PodsSpec, amount
 from etcdpilot.observing.pods.pod_groups import etcd_container, with_etcd, workload_of
 from etcdpilot.observing.starts.log_endings import NEXT_RUN, log_report, plain_lines
 from etcdpilot.observing.starts.log_excerpts import excerpt_of

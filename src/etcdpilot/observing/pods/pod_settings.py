@@ -12,8 +12,8 @@ from functools import cached_property
 
 from msgspec import Struct
 
-from etcdpilot.kube.client import KubeApi
-from etcdpilot.kube.interface import CONFIG_MAP, SECRET, KubeFailed, KubeKind, KubeObject
+from etcdpilot.kube.api_client import KubeApi
+from etcdpilot.kube.api_types import CONFIG_MAP, SECRET, KubeFailed, KubeKind, KubeObject
 from etcdpilot.kube.objects import items, name_of, part
 from etcdpilot.model.errors import HostFailed
 from etcdpilot.model.spec import containers

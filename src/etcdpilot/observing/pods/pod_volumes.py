@@ -5,10 +5,10 @@ import re
 from collections.abc import Iterator, Sequence
 from datetime import timedelta
 
-from etcdpilot.kube.interface import KubeObject
+from etcdpilot.kube.api_types import KubeObject
 from etcdpilot.kube.objects import items, name_of, part, time_in
 from etcdpilot.model.spec.pod_manager import MemberVolume
-from etcdpilot.model.spec.pods import CLUSTER_LABEL, CONTAINER
+from etcdpilot.model.spec.pod_spec import CLUSTER_LABEL, CONTAINER
 from etcdpilot.observing.pods.pod_groups import planned_pod
 from etcdpilot.observing.pods.pod_settings import PodSettings
 

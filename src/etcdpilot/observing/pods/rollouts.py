@@ -2,10 +2,10 @@
 
 from contextlib import suppress
 
-from etcdpilot.kube.client import KubeApi
-from etcdpilot.kube.interface import REVISION, KubeFailed, KubeObject
+from etcdpilot.kube.api_client import KubeApi
+from etcdpilot.kube.api_types import REVISION, KubeFailed, KubeObject
 from etcdpilot.kube.objects import name_of, part
-from etcdpilot.model.reports.pods import PodRollout
+from etcdpilot.model.reports.pod_conditions import PodRollout
 from etcdpilot.observing.pods.pod_groups import PodGroup, etcd_container
 
 

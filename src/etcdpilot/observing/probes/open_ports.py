@@ -21,7 +21,7 @@ from etcdpilot.hosts.member_routes import is_refusal
 from etcdpilot.hosts.setup import measurements
 from etcdpilot.model.addresses import MemberUrl
 from etcdpilot.model.errors import HostFailed
-from etcdpilot.model.spec.cluster import MemberSpec
+from etcdpilot.model.spec.cluster_spec import MemberSpec
 
 if TYPE_CHECKING:
     from etcdpilot.hosts.ssh import SshHost

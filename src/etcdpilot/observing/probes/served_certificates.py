@@ -14,7 +14,7 @@ from etcdpilot.model.etcd.peer_urls import EVERY_ADDRESS
 from etcdpilot.model.knowledge import Known, Unknown
 from etcdpilot.model.reports.evidence import MemberEvidence
 from etcdpilot.model.spec.certificates import Purpose
-from etcdpilot.model.spec.cluster import ClusterSpec
+from etcdpilot.model.spec.cluster_spec import ClusterSpec
 from etcdpilot.observing.probes.handshake import HandshakeTarget, served_chain
 from etcdpilot.observing.probes.ports import unverifying_context
 

@@ -12,11 +12,11 @@ from msgspec.structs import asdict
 from etcdpilot.etcd import etcd_pb2 as pb
 from etcdpilot.etcd.api import responses
 from etcdpilot.etcd.api.range_pages import LARGEST_PAGE, Pager
-from etcdpilot.etcd.client import CoreClient
+from etcdpilot.etcd.core_client import CoreClient
 from etcdpilot.etcd.keys import key_range
 from etcdpilot.libs.etcd_messages import MESSAGES
 from etcdpilot.libs.key_value import KeyValue
-from etcdpilot.libs.snapshot.records import message_of
+from etcdpilot.libs.snapshot.key_records import message_of
 
 type RecordPages = AsyncIterator[list[bytes]]  # in the order of their keys
 

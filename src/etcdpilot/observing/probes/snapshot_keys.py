@@ -18,8 +18,8 @@ from google.protobuf.message import DecodeError
 
 from etcdpilot.etcd import etcd_pb2 as pb
 from etcdpilot.libs.snapshot.bbolt import Corrupt
+from etcdpilot.libs.snapshot.key_records import is_tombstone, name_after
 from etcdpilot.libs.snapshot.page_stream import PageStream
-from etcdpilot.libs.snapshot.records import is_tombstone, name_after
 from etcdpilot.model.errors import ClusterFailed
 from etcdpilot.model.etcd.answers import MemberStatus, RangeResult
 from etcdpilot.model.etcd.space import DEFAULT_QUOTA, is_nearly_full

@@ -17,13 +17,13 @@ from itertools import pairwise
 from google_crc32c import value as crc32c
 from msgspec import Struct
 
-from etcdpilot.hosts.data_directory.data import INDEXED, indexes
+from etcdpilot.hosts.data_directory.data_state import INDEXED, indexes
 from etcdpilot.hosts.scripts.failed_start_scripts import BLOCK
 from etcdpilot.libs.identifiers import as_hex
 from etcdpilot.libs.key_value import KeyValue
 from etcdpilot.libs.snapshot.bbolt import BoltFile, Corrupt, NoMetaPage
+from etcdpilot.libs.snapshot.key_records import fields
 from etcdpilot.libs.snapshot.mvcc import KEYS, live_count, read_revisions
-from etcdpilot.libs.snapshot.records import fields
 from etcdpilot.libs.snapshot.samples import UNAPPLIED_ENTRIES, newest_writes
 from etcdpilot.libs.snapshot.table_values import AlarmKind, AppliedProgress, StoredMember
 from etcdpilot.libs.snapshot.tables import raft_members, read_tables

@@ -9,7 +9,7 @@ from copy import replace
 from functools import partial
 from typing import Any, NamedTuple
 
-from etcdpilot.hosts.data_directory.data_files import LIST, listed_files
+from etcdpilot.hosts.data_directory.copy_scripts import LIST, listed_files
 from etcdpilot.hosts.scripts.failed_start_scripts import BLOCK, DOING, READ_BLOCKS, RunScript
 from etcdpilot.libs.snapshot.bbolt import BoltFile, Corrupt
 from etcdpilot.libs.snapshot.mvcc import read_revisions

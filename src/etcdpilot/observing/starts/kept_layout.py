@@ -10,8 +10,8 @@ from datetime import UTC, datetime
 from msgspec import Struct
 
 from etcdpilot.hosts.data_directory.kept_folders import DiskEntry, DiskFolder, DiskSurvey
-from etcdpilot.model.reports.kept_copies import SET_ASIDE
 from etcdpilot.model.reports.starts import MemberLocation
+from etcdpilot.model.reports.unused_data import SET_ASIDE
 
 STAMP = re.compile(r"(\d{8}T\d{6})(\.\d{1,6})?Z")
 OLD_WORDS = "old|bak|back(up)?|orig(inal)?|saved?|copy|broken|corrupt(ed)?"

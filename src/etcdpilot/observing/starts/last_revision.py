@@ -11,8 +11,8 @@ from etcdpilot.libs.key_value import KeyValue
 from etcdpilot.libs.replay.key_requests import Doubt, KeyRange, LiveKey, is_within
 from etcdpilot.libs.replay.machine import StateMachine, UnknownRequest
 from etcdpilot.libs.snapshot.bbolt import BoltFile
+from etcdpilot.libs.snapshot.key_records import key_value
 from etcdpilot.libs.snapshot.mvcc import KEYS, Revisions, read_revisions, records
-from etcdpilot.libs.snapshot.records import key_value
 from etcdpilot.libs.snapshot.tables import read_progress, read_tables
 from etcdpilot.libs.wal import frames
 from etcdpilot.libs.wal.entries import RaftEntry

@@ -5,14 +5,14 @@ import re
 from collections.abc import Iterator, Sequence
 from datetime import datetime
 
-from etcdpilot.drivers.registry import driver_of
+from etcdpilot.drivers.driver_registry import driver_of
 from etcdpilot.hosts.cluster_hosts import ClusterHosts
 from etcdpilot.model.addresses import host_part, is_address
 from etcdpilot.model.advice import Command
 from etcdpilot.model.errors import HostFailed, SpecError
 from etcdpilot.model.reports.starts import StartFault
 from etcdpilot.model.spec.certificates import Purpose
-from etcdpilot.model.spec.cluster import ClusterSpec, MemberSpec
+from etcdpilot.model.spec.cluster_spec import ClusterSpec, MemberSpec
 from etcdpilot.model.spec.interfaces import Addresses, address_on
 from etcdpilot.model.state.observation import HostObservation
 from etcdpilot.observing.starts.log_endings import last_run, log_report

@@ -14,7 +14,7 @@ from etcdpilot.libs.replay.machine import (
     request_in,
 )
 from etcdpilot.libs.snapshot.bbolt import Corrupt
-from etcdpilot.libs.snapshot.records import fields
+from etcdpilot.libs.snapshot.key_records import fields
 from etcdpilot.libs.wal.entries import RaftEntry
 from etcdpilot.model.etcd.answers import MemberEntry
 

@@ -14,13 +14,13 @@ from etcdpilot.model.knowledge import Absent, Known, Unknown
 from etcdpilot.model.plans.plans import PlanningInput, Refusal
 from etcdpilot.model.sentences import listed
 from etcdpilot.model.spec.certificates import Purpose
-from etcdpilot.model.spec.cluster import ClusterSpec
+from etcdpilot.model.spec.cluster_spec import ClusterSpec
 from etcdpilot.model.state.observation import HostObservation
 from etcdpilot.model.steps.member_steps import RemoveMember
 from etcdpilot.model.steps.step_facts import Trait, hosts_changed_by, hosts_with_trait
 from etcdpilot.model.steps.steps import InstallBinaries, Step, WriteFiles
 from etcdpilot.platforms.cluster_marks import has_adopted_data
-from etcdpilot.platforms.registry import platform_of
+from etcdpilot.platforms.platform_registry import platform_of
 
 # What etcdpilot writes differently than others, and what needs no restart of its own.
 # `data-dir` may be a relative path there. Its data was found in the directory of the cluster file.

@@ -6,7 +6,7 @@ from datetime import datetime
 
 from etcdpilot.model.plans.plans import PlanningInput, Refusal
 from etcdpilot.model.spec.certificates import CertificateFacts, CertificateSpec, Purpose
-from etcdpilot.model.spec.cluster import ClusterSpec, MemberSpec
+from etcdpilot.model.spec.cluster_spec import ClusterSpec, MemberSpec
 from etcdpilot.model.state.recorded_state import RecordedState
 from etcdpilot.model.steps.certificate_steps import CreateAuthorities, IssueOperatorCertificate
 from etcdpilot.model.units import time_text

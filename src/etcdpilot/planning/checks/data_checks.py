@@ -11,13 +11,13 @@ from etcdpilot.model.member_refs import plain_name, retired
 from etcdpilot.model.next_step import USE_REPAIR
 from etcdpilot.model.plans.plans import PlanningInput, Refusal
 from etcdpilot.model.sentences import listed
-from etcdpilot.model.spec.cluster import ClusterSpec, MemberSpec
+from etcdpilot.model.spec.cluster_spec import ClusterSpec, MemberSpec
 from etcdpilot.model.state.membership import MemberState, Quorum
 from etcdpilot.model.state.observation import BEFORE_RESTORE, HostObservation, Observation
 from etcdpilot.model.steps.steps import MoveDataAside, RestartMember, Step, WriteFiles
 from etcdpilot.planning.checks.planned_ways import upgrade_first, ways_for
 from etcdpilot.planning.checks.running_releases import last_run_of
-from etcdpilot.platforms.registry import platform_of
+from etcdpilot.platforms.platform_registry import platform_of
 
 
 def data_refusals(

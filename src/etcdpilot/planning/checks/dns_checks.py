@@ -12,9 +12,9 @@ from etcdpilot.model.errors import Refused
 from etcdpilot.model.findings import Finding, Severity, by_severity
 from etcdpilot.model.reports.dns_answers import NamesObservation, SrvTarget
 from etcdpilot.model.sentences import listed
-from etcdpilot.model.spec.cluster import ClusterSpec, MemberSpec
+from etcdpilot.model.spec.cluster_spec import ClusterSpec, MemberSpec
 from etcdpilot.model.spec.discovered_members import ResolvedBootstrap, of_file
-from etcdpilot.model.spec.files import LeafCertificate
+from etcdpilot.model.spec.host_files import LeafCertificate
 from etcdpilot.model.state.observation import Observation
 from etcdpilot.rendering.certificate_files import leaf_files
 from etcdpilot.rendering.options import cannot_ask_dns

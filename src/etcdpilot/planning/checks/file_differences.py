@@ -7,7 +7,7 @@ from typing import Protocol, assert_never
 
 from etcdpilot.model.plans.plans import PlanningInput, Refusal
 from etcdpilot.model.spec.certificates import CertificateFacts
-from etcdpilot.model.spec.files import (
+from etcdpilot.model.spec.host_files import (
     AuthorityBundle,
     FileObservation,
     Files,
@@ -21,7 +21,7 @@ from etcdpilot.model.spec.files import (
 from etcdpilot.model.spec.revocations import RevocationList
 from etcdpilot.model.state.recorded_state import RecordedState
 from etcdpilot.planning.checks.certificate_needs import bundle_hash, due
-from etcdpilot.platforms.registry import platform_of
+from etcdpilot.platforms.platform_registry import platform_of
 from etcdpilot.rendering.guard import is_guard
 from etcdpilot.rendering.marker import is_marker, without_last_run
 from etcdpilot.rendering.options import initial_cluster, member_options

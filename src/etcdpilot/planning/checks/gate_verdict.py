@@ -20,8 +20,8 @@ from etcdpilot.model.reports.histories import differences_in
 from etcdpilot.model.sentences import listed
 from etcdpilot.model.state.observation import ReturnedMember
 from etcdpilot.model.steps.member_steps import MoveLeader
-from etcdpilot.planning.checks import copies as checks
-from etcdpilot.planning.checks.copies import AffectedMembers
+from etcdpilot.planning.checks import copy_checks as checks
+from etcdpilot.planning.checks.copy_checks import AffectedMembers
 from etcdpilot.planning.checks.general_checks import preceded_by
 
 

@@ -11,8 +11,8 @@ from etcdpilot.model.findings import Finding, Severity
 from etcdpilot.model.knowledge import Known
 from etcdpilot.model.plans.plans import PlanningInput, Refusal
 from etcdpilot.model.sentences import listed
-from etcdpilot.model.spec.cluster import ClusterSpec
-from etcdpilot.model.spec.files import InstalledFile, ProvidedFile
+from etcdpilot.model.spec.cluster_spec import ClusterSpec
+from etcdpilot.model.spec.host_files import InstalledFile, ProvidedFile
 from etcdpilot.model.spec.issuers import (
     OPERATOR_PAIR,
     GivenFiles,

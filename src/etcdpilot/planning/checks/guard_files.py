@@ -7,7 +7,7 @@ rest of the plan.
 from copy import replace
 
 from etcdpilot.model.plans.plans import Plan
-from etcdpilot.model.spec.files import FileSpec, Text
+from etcdpilot.model.spec.host_files import FileSpec, Text
 from etcdpilot.model.steps.steps import WriteFiles
 from etcdpilot.planning.checks.file_differences import with_files, without
 from etcdpilot.rendering.guard import is_guard

@@ -15,7 +15,7 @@ from etcdpilot.model.facts import BAD_CERTIFICATE, DRIFT
 from etcdpilot.model.plans.plans import PlanningInput, Refusal
 from etcdpilot.model.sentences import listed
 from etcdpilot.model.spec.certificates import PEER_AUTHORITY, SERVER_AUTH, CertificateFacts
-from etcdpilot.model.spec.files import Files, FileSpec, LeafCertificate, LeafKey
+from etcdpilot.model.spec.host_files import Files, FileSpec, LeafCertificate, LeafKey
 from etcdpilot.model.state.observation import HostObservation, Observation
 from etcdpilot.model.state.recorded_state import RecordedState
 from etcdpilot.model.steps.member_steps import RemoveMember

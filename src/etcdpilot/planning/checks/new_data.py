@@ -16,7 +16,7 @@ from etcdpilot.model.etcd.space import MIB, QUOTA_OPTION, is_full
 from etcdpilot.model.etcd.versions import Version
 from etcdpilot.model.plans.plans import Refusal
 from etcdpilot.model.reports.database_room import roomy_quota
-from etcdpilot.model.reports.kept_copies import label_of
+from etcdpilot.model.reports.unused_data import label_of
 from etcdpilot.model.state.restore_record import Programs, RestoreSource
 from etcdpilot.model.units import size
 

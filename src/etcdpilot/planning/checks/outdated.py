@@ -9,7 +9,7 @@ from itertools import chain
 from etcdpilot.model.advice import INDENT, Command, Remedy, mention
 from etcdpilot.model.edits import SpecEdit
 from etcdpilot.model.sentences import listed
-from etcdpilot.model.spec.cluster import ClusterSpec
+from etcdpilot.model.spec.cluster_spec import ClusterSpec
 from etcdpilot.model.state.generations import (
     MEMBERS,
     OTHERS,

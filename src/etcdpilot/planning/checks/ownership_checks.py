@@ -8,7 +8,7 @@ from etcdpilot.model.knowledge import Absent, Known, Unknown
 from etcdpilot.model.member_refs import plain_name
 from etcdpilot.model.plans.plans import PlanningInput, Refusal
 from etcdpilot.model.sentences import listed
-from etcdpilot.model.spec.cluster import ClusterSpec, MemberSpec
+from etcdpilot.model.spec.cluster_spec import ClusterSpec, MemberSpec
 from etcdpilot.model.state.membership import MemberState
 from etcdpilot.model.state.observation import HostObservation, Observation
 from etcdpilot.model.state.recorded_state import RecordedState
@@ -17,7 +17,7 @@ from etcdpilot.model.steps.steps import Step
 from etcdpilot.planning.checks.adopted_checks import is_untouched
 from etcdpilot.planning.checks.data_checks import has_stale_first_start
 from etcdpilot.platforms.cluster_marks import is_a_strangers
-from etcdpilot.platforms.registry import platform_of
+from etcdpilot.platforms.platform_registry import platform_of
 
 
 def unreachable_refusals(needed: frozenset[str], observed: Observation) -> Iterator[Refusal]:

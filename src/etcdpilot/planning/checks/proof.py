@@ -14,7 +14,7 @@ from etcdpilot.model.next_step import USE_REPAIR
 from etcdpilot.model.plans.plans import PlannedStep, PlanningInput, Refusal
 from etcdpilot.model.sentences import listed
 from etcdpilot.model.spec.certificates import Purpose
-from etcdpilot.model.spec.cluster import ClusterSpec
+from etcdpilot.model.spec.cluster_spec import ClusterSpec
 from etcdpilot.model.spec.managers import Manager
 from etcdpilot.model.state.member_state import described, majority
 from etcdpilot.model.state.member_ways import MemberWays, UpgradeFirst

@@ -12,7 +12,7 @@ from etcdpilot.model.plans.plans import Refusal
 from etcdpilot.model.reports.copies import Copies, DataCopy, judged
 from etcdpilot.model.sentences import listed
 from etcdpilot.model.state.member_state import majority
-from etcdpilot.planning.checks.copies import AffectedMembers, endangered
+from etcdpilot.planning.checks.copy_checks import AffectedMembers, endangered
 
 
 def renewal_refusal(

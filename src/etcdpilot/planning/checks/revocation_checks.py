@@ -6,7 +6,7 @@ from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.etcd.gateway import HTTP_URLS
 from etcdpilot.model.etcd.releases import RECOMMENDED, bypasses_revocation_list
 from etcdpilot.model.plans.plans import PlanningInput, Refusal
-from etcdpilot.model.spec.cluster import ClusterSpec
+from etcdpilot.model.spec.cluster_spec import ClusterSpec
 from etcdpilot.planning.checks.running_releases import releases
 from etcdpilot.rendering.certificate_files import release_reads_list, users_list
 

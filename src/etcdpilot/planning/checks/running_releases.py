@@ -14,14 +14,14 @@ from etcdpilot.model.etcd.versions import Version
 from etcdpilot.model.knowledge import Known
 from etcdpilot.model.member_refs import MemberRole, plain_name, role_of
 from etcdpilot.model.plans.plans import PlanningInput, Refusal
-from etcdpilot.model.spec.cluster import ClusterSpec, Directory, MemberSpec
-from etcdpilot.model.spec.files import FileSpec
+from etcdpilot.model.spec.cluster_spec import ClusterSpec, Directory, MemberSpec
+from etcdpilot.model.spec.host_files import FileSpec
 from etcdpilot.model.state.membership import MemberState
 from etcdpilot.model.state.observation import Observation
 from etcdpilot.model.state.recorded_state import LastRun
 from etcdpilot.planning.checks.adopted_checks import has_wrong_binary, is_as_found, is_unfit_release
 from etcdpilot.platforms.member_files import wanted_files
-from etcdpilot.platforms.registry import platform_of
+from etcdpilot.platforms.platform_registry import platform_of
 
 
 def last_run_of(inputs: PlanningInput, name: str) -> LastRun | None:

@@ -4,7 +4,7 @@ from collections.abc import Iterator
 
 from etcdpilot.model.advice import Advice, Command
 from etcdpilot.model.plans.plans import Refusal
-from etcdpilot.model.spec.cluster import ClusterSpec
+from etcdpilot.model.spec.cluster_spec import ClusterSpec
 from etcdpilot.model.spec.issuers import SignerObservation
 from etcdpilot.model.state.recorded_state import RecordedState
 

@@ -5,7 +5,7 @@ from collections.abc import Iterator
 from etcdpilot.model.advice import Command, Remedy, mention
 from etcdpilot.model.plans.plans import PlanningInput, Refusal
 from etcdpilot.model.sentences import listed
-from etcdpilot.model.spec.cluster import ClusterSpec
+from etcdpilot.model.spec.cluster_spec import ClusterSpec
 from etcdpilot.model.state.observation import HostObservation
 from etcdpilot.model.steps.member_steps import AddLearner
 from etcdpilot.model.steps.step_facts import Trait, hosts_changed_by

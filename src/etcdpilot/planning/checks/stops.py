@@ -18,7 +18,7 @@ from etcdpilot.model.steps.member_steps import PromoteLearner
 from etcdpilot.model.steps.restore_steps import KeepDeletedFiles
 from etcdpilot.model.steps.step_facts import DataEffect, Trait, affected
 from etcdpilot.model.steps.steps import Step
-from etcdpilot.platforms.registry import platform_of
+from etcdpilot.platforms.platform_registry import platform_of
 
 DELETED = (
     "Its database or WAL was deleted or moved while it ran, and a new start would not find it."

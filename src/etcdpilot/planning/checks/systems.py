@@ -6,7 +6,7 @@ from collections.abc import Callable, Collection, Iterable, Iterator
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.plans.plans import PlanningInput, Refusal
 from etcdpilot.model.sentences import listed
-from etcdpilot.model.spec.files import FileSpec
+from etcdpilot.model.spec.host_files import FileSpec
 from etcdpilot.model.state.observation import Machine
 from etcdpilot.model.steps.adoption_steps import TryServices
 from etcdpilot.model.steps.step_facts import Trait, hosts_changed_by, hosts_with_trait
@@ -14,7 +14,7 @@ from etcdpilot.model.steps.steps import InstallBinaries, Step, WriteFiles
 from etcdpilot.planning.checks.adopted_checks import is_as_found
 from etcdpilot.planning.checks.data_checks import data_elsewhere
 from etcdpilot.planning.checks.file_differences import lasting_lines, setting_lines
-from etcdpilot.platforms.registry import platform_of
+from etcdpilot.platforms.platform_registry import platform_of
 from etcdpilot.rendering.process_options import options_in_force
 
 OLDEST_SYSTEMD = 230  # has `systemctl show --value`

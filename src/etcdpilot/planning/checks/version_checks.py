@@ -28,7 +28,7 @@ from etcdpilot.model.knowledge import Known
 from etcdpilot.model.next_step import USE_REPAIR
 from etcdpilot.model.plans.plans import PlanningInput, Refusal
 from etcdpilot.model.sentences import listed
-from etcdpilot.model.spec.cluster import ClusterSpec, Directory
+from etcdpilot.model.spec.cluster_spec import ClusterSpec, Directory
 from etcdpilot.model.state.member_ways import UpgradeFirst
 from etcdpilot.model.state.membership import MemberState
 from etcdpilot.model.state.observation import Observation

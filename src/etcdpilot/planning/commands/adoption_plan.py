@@ -21,7 +21,7 @@ from etcdpilot.model.knowledge import Known, Unknown
 from etcdpilot.model.next_step import USE_REPAIR
 from etcdpilot.model.reports.starts import DataReport, StartEvidence
 from etcdpilot.model.sentences import listed, quoted
-from etcdpilot.model.spec.cluster import PLAIN_NAME
+from etcdpilot.model.spec.cluster_spec import PLAIN_NAME
 from etcdpilot.model.spec.logins import HostArgument
 from etcdpilot.model.state.installed import InstalledMember
 from etcdpilot.model.state.used_certificates import UsedCertificate

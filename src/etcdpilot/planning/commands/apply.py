@@ -7,7 +7,7 @@ from itertools import chain
 from etcdpilot.model.advice import Advice
 from etcdpilot.model.member_refs import MemberRole, retired, role_of
 from etcdpilot.model.plans.plans import Plan, PlanningInput, Refusal
-from etcdpilot.model.spec.cluster import ClusterSpec
+from etcdpilot.model.spec.cluster_spec import ClusterSpec
 from etcdpilot.model.steps.member_steps import RemoveMember
 from etcdpilot.model.steps.step_facts import Trait
 from etcdpilot.model.steps.steps import Step

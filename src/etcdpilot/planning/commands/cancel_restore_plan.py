@@ -15,9 +15,9 @@ from etcdpilot.model.knowledge import Known
 from etcdpilot.model.plans.plans import Plan, PlanningInput, Refusal
 from etcdpilot.model.reports.way_back import can_be_cancelled, way_to_cancel
 from etcdpilot.model.sentences import listed
-from etcdpilot.model.spec.files import Files
-from etcdpilot.model.state.operations import OpenOperation
+from etcdpilot.model.spec.host_files import Files
 from etcdpilot.model.state.restore_record import ReplacedCluster, Restore
+from etcdpilot.model.state.unfinished_operations import OpenOperation
 from etcdpilot.model.steps.restore_steps import CancelRestore
 from etcdpilot.model.steps.steps import Step, WriteFiles
 from etcdpilot.planning.checks.file_differences import all_changes

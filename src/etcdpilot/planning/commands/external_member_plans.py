@@ -13,7 +13,7 @@ from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.etcd.capabilities import HiddenLearner
 from etcdpilot.model.plans.plans import Plan, PlannedStep, PlanningInput, Refusal
 from etcdpilot.model.sentences import listed
-from etcdpilot.model.spec.cluster import ClusterSpec, MemberSpec, RosterEntry
+from etcdpilot.model.spec.cluster_spec import ClusterSpec, MemberSpec, RosterEntry
 from etcdpilot.model.spec.external_cluster import external_member
 from etcdpilot.model.state.member_state import described
 from etcdpilot.model.state.membership import MemberState

@@ -6,8 +6,8 @@ from itertools import dropwhile, pairwise, takewhile
 
 from msgspec import Struct
 
-from etcdpilot.libs.snapshot.values import Manifest, RetentionPolicy
-from etcdpilot.model.spec.backups import CLOCK_JUMP
+from etcdpilot.libs.snapshot.snapshot_values import Manifest, RetentionPolicy
+from etcdpilot.model.spec.backup_settings import CLOCK_JUMP
 
 Period = Callable[[datetime], object]
 UNCOUNTED, OLDEST, RECENT = "not from a schedule", "oldest", "last hour"

@@ -8,7 +8,7 @@ from etcdpilot.model.facts import LOCKED_OUT
 from etcdpilot.model.member_refs import plain_name
 from etcdpilot.model.plans.plans import Plan, PlanningInput, Refusal
 from etcdpilot.model.spec import kubeadm
-from etcdpilot.model.spec.cluster import ClusterSpec
+from etcdpilot.model.spec.cluster_spec import ClusterSpec
 from etcdpilot.model.steps.adoption_steps import StartControlPlane, StopControlPlane
 from etcdpilot.model.steps.step_facts import membership_after
 from etcdpilot.model.steps.steps import StartMembers, Step, StopMembers

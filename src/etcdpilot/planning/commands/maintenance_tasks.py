@@ -8,7 +8,7 @@ from datetime import UTC, datetime, timedelta
 
 from etcdpilot.model.advice import UNSELECTED, Advice, Command, Remedy, rendered
 from etcdpilot.model.findings import Severity
-from etcdpilot.model.reports.maintenance import (
+from etcdpilot.model.reports.upkeep_tasks import (
     EVERY_RUN,
     OpenProblem,
     Outcome,
@@ -16,8 +16,8 @@ from etcdpilot.model.reports.maintenance import (
     Task,
     UpkeepRecord,
 )
-from etcdpilot.model.spec.backups import interval_of
-from etcdpilot.model.spec.cluster import ClusterSpec
+from etcdpilot.model.spec.backup_settings import interval_of
+from etcdpilot.model.spec.cluster_spec import ClusterSpec
 from etcdpilot.model.spec.upkeep_policy import (
     AutomaticChange,
     ChangeHistory,

@@ -9,7 +9,7 @@ from enum import Enum
 from etcdpilot.model.advice import Act, Advice, Command, Remedy, mention
 from etcdpilot.model.plans.plans import Refusal
 from etcdpilot.model.reports.way_back import way_to_cancel
-from etcdpilot.model.state.operations import OpenOperation, OperationKind
+from etcdpilot.model.state.unfinished_operations import OpenOperation, OperationKind
 
 
 class Admission(Enum):

@@ -15,7 +15,7 @@ from etcdpilot.model.facts import LOST_DATA
 from etcdpilot.model.knowledge import Unknown
 from etcdpilot.model.next_step import ON_NEW_MEMBERS, USE_REPAIR
 from etcdpilot.model.plans.plans import PlanningInput, Refusal
-from etcdpilot.model.reports.survivors import RECOVER_DATA
+from etcdpilot.model.reports.salvaged_copies import RECOVER_DATA
 from etcdpilot.model.sentences import listed
 from etcdpilot.model.state.member_state import Standing, majority
 from etcdpilot.model.state.observation import BEFORE_RESTORE

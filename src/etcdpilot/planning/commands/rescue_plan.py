@@ -11,8 +11,8 @@ from itertools import takewhile
 from etcdpilot.model.advice import Command, Remedy, mention
 from etcdpilot.model.plans.plans import Plan, PlanningInput, Refusal
 from etcdpilot.model.spec.certificates import Purpose
-from etcdpilot.model.spec.cluster import ClusterSpec
-from etcdpilot.model.spec.files import AuthorityBundle, Files
+from etcdpilot.model.spec.cluster_spec import ClusterSpec
+from etcdpilot.model.spec.host_files import AuthorityBundle, Files
 from etcdpilot.model.state.member_state import majority
 from etcdpilot.model.state.observation import Observation
 from etcdpilot.model.state.recorded_state import RecordedState

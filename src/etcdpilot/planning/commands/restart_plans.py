@@ -26,7 +26,7 @@ from etcdpilot.planning.converge.member_changes import (
     voting,
 )
 from etcdpilot.planning.converge.service_order import files_when_restarted, restarts_alone
-from etcdpilot.platforms.registry import platform_of
+from etcdpilot.platforms.platform_registry import platform_of
 
 
 def restart_plan(inputs: PlanningInput, done: frozenset[str] = frozenset()) -> Plan:

@@ -23,7 +23,7 @@ from copy import replace
 
 from etcdpilot.model.knowledge import Known
 from etcdpilot.model.plans.plans import Plan, PlanningInput
-from etcdpilot.model.spec.files import Files
+from etcdpilot.model.spec.host_files import Files
 from etcdpilot.model.state.observation import Observation
 from etcdpilot.model.state.restore_record import Restore
 from etcdpilot.model.steps.restore_steps import (

@@ -24,7 +24,7 @@ from etcdpilot.planning.checks.ownership_checks import shared_reason, unreachabl
 from etcdpilot.planning.checks.suspects import suspect_restore_refusals
 from etcdpilot.planning.commands.recover_quorum import nothing_to_recover
 from etcdpilot.planning.converge.consumer_changes import reachable
-from etcdpilot.platforms.registry import platform_of
+from etcdpilot.platforms.platform_registry import platform_of
 from etcdpilot.rendering.consumer_settings import patroni_identity
 
 

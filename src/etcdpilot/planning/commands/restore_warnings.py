@@ -5,10 +5,10 @@ from copy import replace
 
 from etcdpilot.model.advice import Advice, Command, Remedy
 from etcdpilot.model.etcd.database_files import DEADLINE
-from etcdpilot.model.reports.kept_copies import label_of, short_name, split_name
+from etcdpilot.model.reports.unused_data import label_of, short_name, split_name
 from etcdpilot.model.reports.way_back import way_to_cancel
 from etcdpilot.model.sentences import listed
-from etcdpilot.model.spec.cluster import ClusterSpec
+from etcdpilot.model.spec.cluster_spec import ClusterSpec
 from etcdpilot.model.state.member_ways import UPGRADE_FIRST
 from etcdpilot.model.state.restore_record import V2_IS_MISSING, RestoreSource
 from etcdpilot.planning.checks.certificate_needs import authority_steps
@@ -19,7 +19,7 @@ from etcdpilot.planning.checks.version_checks import serving_v2
 from etcdpilot.planning.commands.restore_refusals import RestoreInput
 from etcdpilot.planning.converge.consumer_restart_order import restart_warnings
 from etcdpilot.planning.converge.returned_member_stops import returned_warnings
-from etcdpilot.platforms.registry import platform_of
+from etcdpilot.platforms.platform_registry import platform_of
 
 
 def restore_warnings(inputs: RestoreInput) -> Iterator[Advice]:

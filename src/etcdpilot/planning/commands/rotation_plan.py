@@ -17,8 +17,8 @@ from etcdpilot.model.next_step import USE_REPAIR
 from etcdpilot.model.plans.plans import Plan, PlanningInput, Refusal
 from etcdpilot.model.reports.certificate_rows import notice_period
 from etcdpilot.model.sentences import listed
-from etcdpilot.model.spec.cluster import ClusterSpec
-from etcdpilot.model.spec.files import AuthorityBundle, FileSpec, LeafCertificate, LeafKey
+from etcdpilot.model.spec.cluster_spec import ClusterSpec
+from etcdpilot.model.spec.host_files import AuthorityBundle, FileSpec, LeafCertificate, LeafKey
 from etcdpilot.model.state.recorded_state import IssuedClient, RecordedState
 from etcdpilot.model.state.rotation import RotationPhase
 from etcdpilot.model.steps.certificate_steps import AdvanceCaRotation, IssueOperatorCertificate

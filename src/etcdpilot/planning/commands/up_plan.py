@@ -8,8 +8,8 @@ from collections.abc import Iterator
 from copy import replace
 
 from etcdpilot.model.plans.plans import Plan, PlanningInput
-from etcdpilot.model.spec.cluster import ClusterSpec, MemberSpec
-from etcdpilot.model.spec.files import Files, FileSpec, Text
+from etcdpilot.model.spec.cluster_spec import ClusterSpec, MemberSpec
+from etcdpilot.model.spec.host_files import Files, FileSpec, Text
 from etcdpilot.model.state.membership import Quorum
 from etcdpilot.model.state.observation import HostObservation
 from etcdpilot.model.state.recorded_state import LastRun
@@ -39,7 +39,7 @@ from etcdpilot.planning.checks.scattered import moved_members
 from etcdpilot.planning.checks.version_checks import install_steps
 from etcdpilot.planning.converge.service_order import enable_steps, installs_of_leaving, start_steps
 from etcdpilot.platforms.member_files import all_files
-from etcdpilot.platforms.registry import platform_of
+from etcdpilot.platforms.platform_registry import platform_of
 
 
 def start_plan(inputs: PlanningInput) -> Plan:

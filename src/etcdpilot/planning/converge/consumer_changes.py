@@ -12,7 +12,7 @@ from etcdpilot.model.knowledge import Known, Unknown
 from etcdpilot.model.plans.plans import FileChange, PlanningInput, Refusal
 from etcdpilot.model.sentences import listed
 from etcdpilot.model.spec.consumers import ConsumerObservation, ConsumerSpec, Program
-from etcdpilot.model.spec.files import AuthorityBundle, FileSpec, LeafKey
+from etcdpilot.model.spec.host_files import AuthorityBundle, FileSpec, LeafKey
 from etcdpilot.model.steps.consumer_steps import UpdateConsumer
 from etcdpilot.model.steps.member_steps import PromoteLearner, RemoveMember
 from etcdpilot.model.steps.step_facts import has_step

@@ -11,7 +11,7 @@ from etcdpilot.model.advice import Advice, Command
 from etcdpilot.model.etcd.answers import Access
 from etcdpilot.model.plans.plans import PlanningInput, Refusal
 from etcdpilot.model.spec.certificates import Purpose
-from etcdpilot.model.spec.cluster import MemberSpec
+from etcdpilot.model.spec.cluster_spec import MemberSpec
 from etcdpilot.model.spec.consumers import (
     RESTART_NEEDED,
     ConsumerObservation,

@@ -13,13 +13,13 @@ from etcdpilot.model.etcd.database_files import DEADLINE
 from etcdpilot.model.knowledge import Absent, Known, Unknown
 from etcdpilot.model.plans.plans import Plan, PlanningInput, Refusal
 from etcdpilot.model.sentences import listed
-from etcdpilot.model.spec.cluster import ClusterSpec, MemberSpec
+from etcdpilot.model.spec.cluster_spec import ClusterSpec, MemberSpec
 from etcdpilot.model.state.observation import HostObservation, Observation
 from etcdpilot.model.state.recorded_state import RecordedState
 from etcdpilot.model.steps.steps import FreeHosts, RenameData, Step, StopAndDisable, StopMembers
 from etcdpilot.planning.checks.adopted_checks import is_untouched, not_taken_over
 from etcdpilot.planning.checks.general_checks import OptOuts, plan_of
-from etcdpilot.planning.checks.old_chart import takeover_refusals
+from etcdpilot.planning.checks.old_chart_checks import takeover_refusals
 from etcdpilot.planning.checks.ownership_checks import (
     shared_reason,
     unreachable_by_cause,
@@ -27,7 +27,7 @@ from etcdpilot.planning.checks.ownership_checks import (
 )
 from etcdpilot.planning.checks.stopped import is_started
 from etcdpilot.platforms.cluster_marks import is_a_strangers
-from etcdpilot.platforms.registry import platform_of
+from etcdpilot.platforms.platform_registry import platform_of
 
 WITHOUT: OptOuts = {
     "deleted data": "The user has asked to give the cluster up.",

@@ -13,8 +13,8 @@ from enum import Enum
 from etcdpilot.model.advice import Advice, Command, Remedy
 from etcdpilot.model.edits import SpecEdit
 from etcdpilot.model.plans.plans import Plan, PlanningInput, Refusal
-from etcdpilot.model.spec.cluster import ClusterSpec, MemberSpec
-from etcdpilot.model.spec.files import Files, Text
+from etcdpilot.model.spec.cluster_spec import ClusterSpec, MemberSpec
+from etcdpilot.model.spec.host_files import Files, Text
 from etcdpilot.model.state.observation import Observation
 from etcdpilot.model.state.rotation import RotationPhase
 from etcdpilot.model.steps.certificate_steps import IssueOperatorCertificate

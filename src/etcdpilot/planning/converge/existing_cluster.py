@@ -9,8 +9,8 @@ from etcdpilot.model.etcd.answers import MemberEntry
 from etcdpilot.model.knowledge import Known
 from etcdpilot.model.member_refs import retired
 from etcdpilot.model.plans.plans import PlanningInput
-from etcdpilot.model.spec.cluster import ClusterSpec
-from etcdpilot.model.spec.files import Files, FileSpec
+from etcdpilot.model.spec.cluster_spec import ClusterSpec
+from etcdpilot.model.spec.host_files import Files, FileSpec
 from etcdpilot.model.spec.revocations import RevocationList
 from etcdpilot.model.state.membership import MemberState
 from etcdpilot.model.state.observation import HostObservation, Observation
@@ -38,7 +38,7 @@ from etcdpilot.planning.converge.member_changes import (
     voting,
 )
 from etcdpilot.planning.converge.revocation_changes import revoking_steps, without_lists
-from etcdpilot.platforms.registry import platform_of
+from etcdpilot.platforms.platform_registry import platform_of
 
 FILES_DIFFER = "the files on the host differ from the cluster file"
 

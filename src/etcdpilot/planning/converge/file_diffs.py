@@ -6,7 +6,7 @@ from collections.abc import Iterable
 from datetime import datetime
 
 from etcdpilot.model.plans.plans import FileChange, PlanningInput
-from etcdpilot.model.spec.files import (
+from etcdpilot.model.spec.host_files import (
     AuthorityBundle,
     FileObservation,
     FileSpec,

@@ -12,8 +12,8 @@ from etcdpilot.model.etcd.capabilities import Capability, HiddenLearner
 from etcdpilot.model.knowledge import Known
 from etcdpilot.model.member_refs import MemberRole, plain_name, retired, role_of
 from etcdpilot.model.plans.plans import PlanningInput
-from etcdpilot.model.spec.cluster import ClusterSpec, MemberSpec
-from etcdpilot.model.spec.files import FileSpec
+from etcdpilot.model.spec.cluster_spec import ClusterSpec, MemberSpec
+from etcdpilot.model.spec.host_files import FileSpec
 from etcdpilot.model.state.membership import Membership, MemberState
 from etcdpilot.model.state.observation import HostObservation, Observation
 from etcdpilot.model.state.recorded_state import RecordedState
@@ -40,7 +40,7 @@ from etcdpilot.planning.checks.stopped import is_started
 from etcdpilot.planning.converge.rejoin import Departure, Joiner, rejoin_steps
 from etcdpilot.platforms.cluster_marks import is_a_strangers
 from etcdpilot.platforms.member_files import wanted_files
-from etcdpilot.platforms.registry import platform_of
+from etcdpilot.platforms.platform_registry import platform_of
 from etcdpilot.rendering.options import InitialCluster
 
 PeerUrls = dict[str, tuple[str, ...]]

@@ -11,7 +11,7 @@ from etcdpilot.model.knowledge import Known
 from etcdpilot.model.member_refs import retired
 from etcdpilot.model.next_step import USE_REPAIR
 from etcdpilot.model.plans.plans import PlanningInput, Refusal
-from etcdpilot.model.spec.cluster import MemberSpec
+from etcdpilot.model.spec.cluster_spec import MemberSpec
 from etcdpilot.model.state.member_state import described, majority
 from etcdpilot.model.state.membership import MemberState
 from etcdpilot.model.steps.member_steps import RemoveMember, StartLearner
@@ -22,7 +22,7 @@ from etcdpilot.planning.checks.planned_ways import ways_for
 from etcdpilot.planning.checks.proof import start_first
 from etcdpilot.planning.converge.member_changes import out_of_reach, replaces_on_same_host
 from etcdpilot.planning.converge.service_order import leaving_but_needed
-from etcdpilot.platforms.registry import platform_of
+from etcdpilot.platforms.platform_registry import platform_of
 
 # a healthy member may be removed before its replacement has joined
 REDUCED_REDUNDANCY = "reduced-redundancy"

@@ -5,7 +5,7 @@ from collections.abc import Iterator, Mapping
 from etcdpilot.model.plans.plans import PlanningInput, Refusal
 from etcdpilot.model.reports.hardware import shortcomings
 from etcdpilot.model.sentences import listed
-from etcdpilot.model.spec.cluster import ClusterSpec
+from etcdpilot.model.spec.cluster_spec import ClusterSpec
 from etcdpilot.model.state.observation import HostObservation, Observation
 from etcdpilot.model.steps.step_facts import HAS_FORMED
 from etcdpilot.model.steps.steps import StartMembers, Step, StopMembers, WriteFiles

@@ -16,7 +16,7 @@ from etcdpilot.model.edits import SpecEdit
 from etcdpilot.model.member_refs import MemberRole, plain_name, retired, role_of
 from etcdpilot.model.plans.plans import Plan, PlanningInput
 from etcdpilot.model.sentences import listed
-from etcdpilot.model.spec.cluster import Directory, TlsMode
+from etcdpilot.model.spec.cluster_spec import Directory, TlsMode
 from etcdpilot.model.state.membership import MemberState
 from etcdpilot.model.steps.member_steps import MoveLeader, PromoteLearner, RemoveMember
 from etcdpilot.model.steps.steps import Step

@@ -18,7 +18,7 @@ from etcdpilot.model.steps.steps import DisableService, Step
 from etcdpilot.planning.checks.data_checks import set_aside
 from etcdpilot.planning.checks.stopped import is_started
 from etcdpilot.planning.converge.member_changes import is_used_again
-from etcdpilot.platforms.registry import platform_of
+from etcdpilot.platforms.platform_registry import platform_of
 
 
 def returned_names(inputs: PlanningInput) -> tuple[str, ...]:

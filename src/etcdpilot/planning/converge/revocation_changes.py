@@ -12,8 +12,8 @@ from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.knowledge import Known
 from etcdpilot.model.plans.plans import PlanningInput
 from etcdpilot.model.spec.certificates import CertificateFacts
-from etcdpilot.model.spec.cluster import ClusterSpec, MemberSpec
-from etcdpilot.model.spec.files import Files
+from etcdpilot.model.spec.cluster_spec import ClusterSpec, MemberSpec
+from etcdpilot.model.spec.host_files import Files
 from etcdpilot.model.spec.revocations import (
     EMPTY_LIST,
     LIST_OPTIONS,

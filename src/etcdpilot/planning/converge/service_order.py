@@ -8,8 +8,8 @@ from etcdpilot.model.etcd.versions import Version
 from etcdpilot.model.knowledge import Absent, Known
 from etcdpilot.model.plans.plans import PlanningInput
 from etcdpilot.model.sentences import listed
-from etcdpilot.model.spec.cluster import MemberSpec
-from etcdpilot.model.spec.files import AuthorityBundle, Files, FileSpec, ProvidedFile
+from etcdpilot.model.spec.cluster_spec import MemberSpec
+from etcdpilot.model.spec.host_files import AuthorityBundle, Files, FileSpec, ProvidedFile
 from etcdpilot.model.state.observation import HostObservation, Observation
 from etcdpilot.model.steps.adoption_steps import MoveIntoService
 from etcdpilot.model.steps.member_steps import UpdateMember
@@ -35,7 +35,7 @@ from etcdpilot.planning.checks.file_differences import all_changes
 from etcdpilot.planning.checks.running_releases import last_run_of, running_releases
 from etcdpilot.planning.checks.stopped import stopped_members
 from etcdpilot.planning.converge.member_changes import hand_over, leader_last, needs_binary, voting
-from etcdpilot.platforms.registry import platform_of
+from etcdpilot.platforms.platform_registry import platform_of
 from etcdpilot.rendering.options import initial_cluster, member_options
 from etcdpilot.rendering.process_options import options_that_differ
 

@@ -5,10 +5,10 @@ from collections.abc import Collection, Iterator, Sequence
 from etcdpilot.model.advice import Advice, Command, Remedy
 from etcdpilot.model.member_refs import plain_name
 from etcdpilot.model.plans.plans import Plan, PlanningInput, Refusal
-from etcdpilot.model.reports.backups import MissingSchedule
+from etcdpilot.model.reports.known_backups import MissingSchedule
 from etcdpilot.model.sentences import listed
-from etcdpilot.model.spec.cluster import ClusterSpec, MemberSpec
-from etcdpilot.model.spec.files import FileSpec
+from etcdpilot.model.spec.cluster_spec import ClusterSpec, MemberSpec
+from etcdpilot.model.spec.host_files import FileSpec
 from etcdpilot.model.steps.member_steps import RemoveMember
 from etcdpilot.model.steps.step_facts import (
     FOR_TIMERS,
@@ -29,8 +29,8 @@ from etcdpilot.planning.checks.file_differences import (
 )
 from etcdpilot.planning.checks.general_checks import plan_of
 from etcdpilot.planning.converge.member_changes import needs_binary
-from etcdpilot.platforms.interface import BackupTimer
-from etcdpilot.platforms.registry import platform_of
+from etcdpilot.platforms.platform_interface import BackupTimer
+from etcdpilot.platforms.platform_registry import platform_of
 from etcdpilot.rendering.certificate_files import client_authority, snapshot_pair
 
 

@@ -12,7 +12,7 @@ from etcdpilot.model.knowledge import Known, Unknown
 from etcdpilot.model.plans.plans import PlanningInput, Refusal
 from etcdpilot.model.sentences import listed, quoted
 from etcdpilot.model.spec.certificates import CertificateFacts
-from etcdpilot.model.spec.cluster import PLAIN_NAME, ClusterSpec
+from etcdpilot.model.spec.cluster_spec import PLAIN_NAME, ClusterSpec
 from etcdpilot.model.spec.consumers import Program
 from etcdpilot.model.spec.users import (
     ROOT,

@@ -21,7 +21,7 @@ from etcdpilot.model.steps.user_steps import DisableAuthentication, takes_access
 from etcdpilot.planning.checks.general_checks import OptOuts, plan_of
 from etcdpilot.planning.converge.member_changes import hand_over, leader_last
 from etcdpilot.planning.converge.service_order import files_when_restarted, restarts_alone
-from etcdpilot.platforms.registry import platform_of
+from etcdpilot.platforms.platform_registry import platform_of
 
 ENDS_WATCHES = "that ends the watches of clients which have lost their access"
 

@@ -15,7 +15,7 @@ from etcdpilot.model.errors import StalePlanError
 from etcdpilot.model.next_step import USE_REPAIR, Deed, Means, Repair
 from etcdpilot.model.plans.plans import Plan, PlanningInput, Refusal
 from etcdpilot.model.repair_picture import Cure, Picture, Seat
-from etcdpilot.model.spec.files import Text
+from etcdpilot.model.spec.host_files import Text
 from etcdpilot.model.spec.revocations import RevocationList
 from etcdpilot.model.state.membership import MemberState
 from etcdpilot.model.steps.member_steps import PromoteLearner

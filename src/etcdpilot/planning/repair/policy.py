@@ -12,7 +12,7 @@ from etcdpilot.model.member_refs import retired
 from etcdpilot.model.next_step import NextStep, Question, Topic, moves_in
 from etcdpilot.model.plans.plans import Plan, PlannedStep, PlanningInput, Refusal
 from etcdpilot.model.repair_picture import Cure, Move
-from etcdpilot.model.spec.cluster import ClusterSpec
+from etcdpilot.model.spec.cluster_spec import ClusterSpec
 from etcdpilot.model.spec.upkeep_policy import (
     NEW_VOLUME,
     Action,

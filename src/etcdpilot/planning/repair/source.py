@@ -15,13 +15,13 @@ from etcdpilot.model.record_conflicts import RecordConflict
 from etcdpilot.model.reports.clearance import PlannedLoss
 from etcdpilot.model.reports.copies import Copies, DataCopy
 from etcdpilot.model.reports.raft_logs import Relation
+from etcdpilot.model.reports.salvaged_copies import has_majority, losses
 from etcdpilot.model.reports.sources import (
     best_source,
     hidden_by_compaction,
     rivals_of,
     stored_losses,
 )
-from etcdpilot.model.reports.survivors import has_majority, losses
 from etcdpilot.model.state.restore_record import LogEnd, RestoreSource
 from etcdpilot.model.units import plural
 

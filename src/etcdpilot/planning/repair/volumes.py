@@ -19,7 +19,7 @@ from etcdpilot.model.steps.member_steps import (
 from etcdpilot.model.steps.steps import Step
 from etcdpilot.planning.checks.general_checks import plan_of
 from etcdpilot.planning.checks.learner_checks import learner_support_refusals
-from etcdpilot.planning.commands.corrections import WAS_READ
+from etcdpilot.planning.commands.member_corrections import WAS_READ
 from etcdpilot.planning.converge.member_changes import departure_of
 from etcdpilot.planning.converge.rejoin import Joiner, can_add_voter, rejoin_steps
 

@@ -14,8 +14,8 @@ from etcdpilot.backups.host_snapshots import (
     not_collected,
     why_overdue,
 )
-from etcdpilot.backups.interface import SnapshotStore
 from etcdpilot.backups.saving import Saved
+from etcdpilot.backups.store_interface import SnapshotStore
 from etcdpilot.clusterfile.edit import remove_schedule, set_backup, set_value
 from etcdpilot.files.user_files import read_text
 from etcdpilot.libs.yaml_text import read_document
@@ -24,10 +24,10 @@ from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import ClusterFailed, HostFailed, SpecError
 from etcdpilot.model.knowledge import Known
 from etcdpilot.model.plans.plans import Plan
-from etcdpilot.model.spec.backups import DAILY, interval_of, plain_schedule
-from etcdpilot.model.spec.cluster import ClusterSpec
+from etcdpilot.model.spec.backup_settings import DAILY, interval_of, plain_schedule
+from etcdpilot.model.spec.cluster_spec import ClusterSpec
 from etcdpilot.model.state.retention_settings import RETENTION_KEYS
-from etcdpilot.observing.recorded_state import remember
+from etcdpilot.observing.state_reading import remember
 from etcdpilot.planning.converge.snapshot_timers import schedule_plan, unschedule_plan
 from etcdpilot.rendering.schedule import on_members, timer_unit
 from etcdpilot.state.directory import LockedState
@@ -43,8 +43,14 @@ from etcdpilot.workflows.backup.backups import (
 from etcdpilot.workflows.backup.retention_cuts import with_retention_cut
 from etcdpilot.workflows.change import planning_input
 from etcdpilot.workflows.change.applied_file import apply_retention
+from etcdpilot.workflows.change.change_interface import (
+    Change,
+    ChangeOutcome,
+    CurrentFile,
+    Edit,
+    Goal,
+)
 from etcdpilot.workflows.change.edited_file import replace_text
-from etcdpilot.workflows.change.interface import Change, ChangeOutcome, CurrentFile, Edit, Goal
 from etcdpilot.workflows.change.purposes import edits_of_backups
 from etcdpilot.workflows.context import cluster_file
 from etcdpilot.workflows.context.cluster import Cluster

@@ -16,18 +16,18 @@ from etcdpilot.backups.catalogue import (
     is_foreign,
     read_manifest,
 )
-from etcdpilot.backups.interface import SnapshotStore, StorePair
 from etcdpilot.backups.keyring import Keyring
 from etcdpilot.backups.saving import Saved, save_to_file, save_to_store
 from etcdpilot.backups.second_store import with_copy
 from etcdpilot.backups.source_member import choose_source, separate_clusters, statuses_of
+from etcdpilot.backups.store_interface import SnapshotStore, StorePair
 from etcdpilot.backups.v2_backups import v2_exporter
 from etcdpilot.clusterfile.local_cluster_file import LocalClusterOptions
 from etcdpilot.etcd.cluster_connection import ClientConfig
 from etcdpilot.etcd.v2.v2_client import v2_store_of
 from etcdpilot.files.permissions import make_private_directory
 from etcdpilot.libs.identifiers import as_hex
-from etcdpilot.libs.snapshot.values import Manifest
+from etcdpilot.libs.snapshot.snapshot_values import Manifest
 from etcdpilot.model.advice import Command, Remedy, mention
 from etcdpilot.model.errors import (
     Busy,
@@ -40,8 +40,8 @@ from etcdpilot.model.etcd.releases import OLDEST_LINE
 from etcdpilot.model.etcd.v2_api import REMOVED, V2Store
 from etcdpilot.model.etcd.versions import PATTERN, Version
 from etcdpilot.model.knowledge import Absent, Known, Unknown
-from etcdpilot.model.spec.backups import BackupMark, LastBackup
-from etcdpilot.model.spec.cluster import Automatic, ClusterSpec
+from etcdpilot.model.spec.backup_settings import BackupMark, LastBackup
+from etcdpilot.model.spec.cluster_spec import Automatic, ClusterSpec
 from etcdpilot.model.state.generations import Outdatedness
 from etcdpilot.model.state.restore_record import V2_ELSEWHERE, V2_IS_MISSING, V2_IS_NOT_SAVED
 from etcdpilot.observing.members.own_backups import compare_with_backups

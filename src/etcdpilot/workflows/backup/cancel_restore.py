@@ -7,16 +7,16 @@ from etcdpilot.model.errors import ClusterFailed, Refused
 from etcdpilot.model.next_step import USE_REPAIR
 from etcdpilot.model.plans.plans import Plan
 from etcdpilot.model.state.membership import Quorum
-from etcdpilot.model.state.operations import OperationKind
 from etcdpilot.model.state.restore_record import Restore
-from etcdpilot.observing.recorded_state import remember
+from etcdpilot.model.state.unfinished_operations import OperationKind
+from etcdpilot.observing.state_reading import remember
 from etcdpilot.planning.commands.cancel_restore_plan import cancel_plan
 from etcdpilot.planning.commands.recover_quorum import members_with_data
 from etcdpilot.state.directory import StateFolder
 from etcdpilot.state.restores import forget_preparation, forget_restore, in_preparation
 from etcdpilot.workflows.backup import restore_plans
 from etcdpilot.workflows.change import operations, planning_input
-from etcdpilot.workflows.change.interface import Change, ChangeOutcome, Goal
+from etcdpilot.workflows.change.change_interface import Change, ChangeOutcome, Goal
 from etcdpilot.workflows.context.cluster_context import ClusterContext, LockedContext
 
 COMMAND = "restore --cancel"

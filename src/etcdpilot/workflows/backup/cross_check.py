@@ -17,8 +17,8 @@ from etcdpilot.libs.salvage.common_records import (
     write_corrected,
 )
 from etcdpilot.libs.snapshot.bbolt import BoltFile
+from etcdpilot.libs.snapshot.key_records import key_value, revision_of
 from etcdpilot.libs.snapshot.mvcc import live_count, read_revisions, records
-from etcdpilot.libs.snapshot.records import key_value, revision_of
 from etcdpilot.libs.snapshot.samples import (
     counterparts_in,
     has_last_change,

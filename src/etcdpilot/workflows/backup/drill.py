@@ -7,7 +7,7 @@ from pathlib import Path
 from msgspec import Struct
 
 from etcdpilot.clusterfile.local_cluster_file import LocalClusterOptions
-from etcdpilot.hosts.local import LocalHost
+from etcdpilot.hosts.local_host import LocalHost
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import SpecError
 from etcdpilot.model.state.restore_record import DEFAULT_QUOTA

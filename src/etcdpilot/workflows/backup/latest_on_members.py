@@ -24,7 +24,7 @@ from etcdpilot.backups.verification import (
 )
 from etcdpilot.etcd.transport.probe_deadlines import scaled
 from etcdpilot.libs.identifiers import as_hex
-from etcdpilot.libs.snapshot.values import Manifest
+from etcdpilot.libs.snapshot.snapshot_values import Manifest
 from etcdpilot.model.advice import Advice, Command, Remedy
 from etcdpilot.model.errors import EtcdpilotError, HostFailed
 from etcdpilot.model.reports.member_snapshots import (
@@ -48,7 +48,7 @@ from etcdpilot.workflows.backup.restore_checks import (
 from etcdpilot.workflows.change.running_cluster import as_it_serves
 from etcdpilot.workflows.context.cluster import Cluster
 from etcdpilot.workflows.context.copy_sites import LOGIN_SECONDS
-from etcdpilot.workflows.context.member_snapshots import SnapshotPlaces, own_places
+from etcdpilot.workflows.context.member_snapshot_search import SnapshotPlaces, own_places
 
 NO_STORE = StoredBackups((), (), (), ())
 WHY_NOT_LATEST = {

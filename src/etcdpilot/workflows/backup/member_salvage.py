@@ -13,7 +13,7 @@ from pathlib import Path
 from msgspec import Struct
 
 from etcdpilot.backups.plain_snapshot import BackupInput, damage_in, within
-from etcdpilot.drivers.interface import Driver
+from etcdpilot.drivers.driver_interface import Driver
 from etcdpilot.files.atomic_writes import writing
 from etcdpilot.hosts.data_directory.data_mirror import DataMirror
 from etcdpilot.hosts.data_directory.local_copy import is_unchanged
@@ -33,8 +33,8 @@ from etcdpilot.model.etcd.revisions import RevisionFloor
 from etcdpilot.model.knowledge import Known
 from etcdpilot.model.reports.copies import CopyProcess, DataCopy, Salvaged
 from etcdpilot.model.reports.progress import metering
+from etcdpilot.model.reports.salvaged_copies import loses_least, losses
 from etcdpilot.model.reports.starts import DataReport, ListedFile, StartEvidence
-from etcdpilot.model.reports.survivors import loses_least, losses
 from etcdpilot.model.state.restore_record import LogEnd, RestoreSource
 from etcdpilot.observing import restore_source
 from etcdpilot.observing.starts.data_copies import (

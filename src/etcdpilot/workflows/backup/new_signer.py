@@ -5,14 +5,14 @@ from contextlib import suppress
 from datetime import UTC, datetime
 
 from etcdpilot.backups.catalogue import list_backups, manifest_bytes
-from etcdpilot.backups.interface import NotThere, SnapshotStore, files_in
 from etcdpilot.backups.keyring import Keyring, authenticity_of, signed
 from etcdpilot.backups.lineage import Lineage
+from etcdpilot.backups.store_interface import NotThere, SnapshotStore, files_in
 from etcdpilot.backups.stream.chains import content_of
 from etcdpilot.backups.stream.segments import BadSegment, SegmentKeys, folder_of_chains, parsed
 from etcdpilot.model.errors import Refused, SpecError
-from etcdpilot.model.reports.backups import FORK_ADVICE
-from etcdpilot.model.spec.backups import BackupKeys
+from etcdpilot.model.reports.known_backups import FORK_ADVICE
+from etcdpilot.model.spec.backup_settings import BackupKeys
 from etcdpilot.state.directory import StateFolder
 from etcdpilot.state.lock import locked
 from etcdpilot.state.shared_store import REMEMBERED_SECONDS

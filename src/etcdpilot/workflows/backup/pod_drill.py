@@ -10,18 +10,18 @@ from etcdpilot.drivers.helper_pods import HelperPods
 from etcdpilot.drivers.pod_upload import restore_in_pod
 from etcdpilot.etcd.cluster_connection import ClusterConnection
 from etcdpilot.etcd.endpoints import Endpoint
-from etcdpilot.kube.interface import ExecOutcome
+from etcdpilot.kube.api_types import ExecOutcome
 from etcdpilot.model.errors import ClusterFailed
 from etcdpilot.model.etcd.revisions import RevisionFloor
 from etcdpilot.model.etcd.space import seconds_for
-from etcdpilot.model.spec.cluster import ClusterSpec
-from etcdpilot.model.spec.pods import BINARIES
+from etcdpilot.model.spec.cluster_spec import ClusterSpec
+from etcdpilot.model.spec.pod_spec import BINARIES
 from etcdpilot.model.state.observation import Process
 from etcdpilot.model.state.restore_record import DEFAULT_QUOTA, RestoreSource
 from etcdpilot.observing.clock import SystemClock, until
 from etcdpilot.observing.keys.snapshot_comparison import Comparison, compared
 from etcdpilot.observing.restore_source import Terms, verify_source
-from etcdpilot.rendering.helper_pods import DRILL, SCRATCH, STAND_IN_FILES, drilling
+from etcdpilot.rendering.helper_pod_objects import DRILL, SCRATCH, STAND_IN_FILES, drilling
 from etcdpilot.rendering.stand_in_options import PLACE
 from etcdpilot.workflows.backup.drill import Drilled
 

@@ -5,14 +5,14 @@ from contextlib import AsyncExitStack, asynccontextmanager, suppress
 from typing import NamedTuple
 
 from etcdpilot.backups.source_member import statuses_of
-from etcdpilot.etcd.client import CoreClient
+from etcdpilot.etcd.core_client import CoreClient
 from etcdpilot.model.errors import EtcdpilotError
 from etcdpilot.model.knowledge import known_values
-from etcdpilot.model.reports.kept_copies import kept_name
 from etcdpilot.model.reports.pruned_copies import PresentData
-from etcdpilot.observing.keys.key_counts import REQUEST_SECONDS, Side
+from etcdpilot.model.reports.unused_data import kept_name
+from etcdpilot.observing.keys.prefix_comparison import REQUEST_SECONDS, Side
 from etcdpilot.observing.keys.snapshot_comparison import OWN
-from etcdpilot.observing.starts.kept_copies import layout_at
+from etcdpilot.observing.starts.kept_copy_search import layout_at
 from etcdpilot.workflows.context.cluster_context import ClusterContext
 from etcdpilot.workflows.context.copy_sites import CopySite, impatient_shell
 from etcdpilot.workflows.context.kept_copies import opened_at, present_copy

@@ -19,18 +19,24 @@ from etcdpilot.backups.catalogue import (
     is_foreign,
     mark_verdict,
 )
-from etcdpilot.backups.interface import FileLocked, InUse, Protection, SnapshotStore, StorePair
 from etcdpilot.backups.lineage import REQUESTED, Lineage, timeline_of
 from etcdpilot.backups.saving import Saved
 from etcdpilot.backups.second_store import copy_backup
+from etcdpilot.backups.store_interface import (
+    FileLocked,
+    InUse,
+    Protection,
+    SnapshotStore,
+    StorePair,
+)
 from etcdpilot.backups.stream.chain_retention import delete_segments, expired_segments
 from etcdpilot.backups.verification import is_as_saved
-from etcdpilot.libs.snapshot.values import Manifest, RetentionPolicy
+from etcdpilot.libs.snapshot.snapshot_values import Manifest, RetentionPolicy
 from etcdpilot.model.advice import Command, Remedy, mention
 from etcdpilot.model.errors import EtcdpilotError, HostFailed, SpecError
 from etcdpilot.model.knowledge import Known, Unknown
-from etcdpilot.model.spec.backups import StreamSpec
-from etcdpilot.model.spec.cluster import ClusterSpec
+from etcdpilot.model.spec.backup_settings import StreamSpec
+from etcdpilot.model.spec.cluster_spec import ClusterSpec
 from etcdpilot.model.state.retention_settings import Retention
 from etcdpilot.planning.commands.kept_backups import (
     Kept,

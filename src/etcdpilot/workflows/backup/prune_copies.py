@@ -28,7 +28,6 @@ from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import EtcdpilotError, HostFailed, SpecError
 from etcdpilot.model.knowledge import Unknown
 from etcdpilot.model.reports.copies import DataCopy
-from etcdpilot.model.reports.kept_copies import CLAIM_PREFIX, KeptPlace, split_name
 from etcdpilot.model.reports.pruned_copies import (
     CopyPruning,
     Hold,
@@ -37,8 +36,9 @@ from etcdpilot.model.reports.pruned_copies import (
     is_covered,
 )
 from etcdpilot.model.reports.starts import MemberLocation
+from etcdpilot.model.reports.unused_data import CLAIM_PREFIX, KeptPlace, split_name
 from etcdpilot.model.state.restore_record import Restore
-from etcdpilot.observing.keys.key_counts import count_differences
+from etcdpilot.observing.keys.prefix_comparison import count_differences
 from etcdpilot.observing.starts.data_copies import v2_keys_of_copy
 from etcdpilot.observing.starts.kept_layout import BY_DESTROY, BY_HAND, OF_EARLIER_CLUSTER, is_below
 from etcdpilot.state.directory import LockedState

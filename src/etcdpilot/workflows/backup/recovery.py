@@ -19,7 +19,7 @@ from etcdpilot.backups.plain_snapshot import BackupInput
 from etcdpilot.backups.saving import save_to_store
 from etcdpilot.backups.sealed_copies import keep_snapshot
 from etcdpilot.backups.v2_backups import export_v2
-from etcdpilot.drivers.registry import driver_of
+from etcdpilot.drivers.driver_registry import driver_of
 from etcdpilot.model.advice import Command
 from etcdpilot.model.code_names import NO_MEMBER_HAS_DATA
 from etcdpilot.model.consent import NO_CONSENT, Consent
@@ -30,12 +30,12 @@ from etcdpilot.model.member_refs import plain_name
 from etcdpilot.model.plans.plans import Plan, PlanningInput
 from etcdpilot.model.reports.clearance import Clearance, PlannedLoss
 from etcdpilot.model.reports.copies import DataCopy, Salvaged
-from etcdpilot.model.reports.given_up import sides_of_survivors
+from etcdpilot.model.reports.given_up_histories import sides_of_survivors
 from etcdpilot.model.reports.histories import History, contested, sides_of
-from etcdpilot.model.reports.survivors import RECOVER_DATA, RECOVERIES
-from etcdpilot.model.spec.cluster import ClusterSpec
+from etcdpilot.model.reports.salvaged_copies import RECOVER_DATA, RECOVERIES
+from etcdpilot.model.spec.cluster_spec import ClusterSpec
 from etcdpilot.model.state.restore_record import UNTIL_STOP, LogEnd, OldLogs, Restore, RestoreSource
-from etcdpilot.planning.checks.copies import AffectedMembers
+from etcdpilot.planning.checks.copy_checks import AffectedMembers
 from etcdpilot.planning.checks.scattered import separate_cluster_refusals
 from etcdpilot.planning.commands.recover_quorum import (
     Survivors,
@@ -55,19 +55,19 @@ from etcdpilot.state.directory import StateFolder
 from etcdpilot.state.given_up import note_given_up
 from etcdpilot.state.restores import begun, note_planned, recovery_folder, unfinished
 from etcdpilot.workflows.backup import restore_plans
-from etcdpilot.workflows.backup.losses import (
-    loss_by_restore,
-    loss_without_data,
-    offering_kept_copies,
-    restore_command_for,
-    start_survey,
-)
 from etcdpilot.workflows.backup.member_salvage import MemberSalvage, OldCluster, SalvageTerms, Tell
 from etcdpilot.workflows.backup.recovery_refusals import (
     loss_refusal,
     recovery_command,
     require_data,
     require_same_choice,
+)
+from etcdpilot.workflows.backup.restore_losses import (
+    loss_by_restore,
+    loss_without_data,
+    offering_kept_copies,
+    restore_command_for,
+    start_survey,
 )
 from etcdpilot.workflows.backup.restore_plans import (
     RestoreOptions,
@@ -82,9 +82,9 @@ from etcdpilot.workflows.backup.survivors import (
     discard_copies,
     salvage_copies,
 )
+from etcdpilot.workflows.change.change_interface import Change, Dialog
 from etcdpilot.workflows.change.execute import execute
 from etcdpilot.workflows.change.gate import evidence_for_plan
-from etcdpilot.workflows.change.interface import Change, Dialog
 from etcdpilot.workflows.change.returned_members import with_returned_hosts
 from etcdpilot.workflows.context.cluster import Cluster
 from etcdpilot.workflows.context.cluster_context import ClusterContext, LockedContext

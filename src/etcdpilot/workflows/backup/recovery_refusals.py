@@ -12,7 +12,7 @@ from etcdpilot.planning.repair.source import SourceWish, choose
 from etcdpilot.state.directory import StateFolder
 from etcdpilot.state.records import GIVEN_UP
 from etcdpilot.state.restores import unfinished
-from etcdpilot.workflows.backup.losses import restore_command_for
+from etcdpilot.workflows.backup.restore_losses import restore_command_for
 from etcdpilot.workflows.backup.restore_plans import RestoreOptions
 from etcdpilot.workflows.backup.source_choice import ChosenSource
 from etcdpilot.workflows.backup.survivors import SalvagedCopies

@@ -7,9 +7,9 @@ from pathlib import Path
 
 from etcdpilot.backups.catalogue import BACKUP_NAME, GIVEN_UP, StoredBackups
 from etcdpilot.backups.directory_store import DirectoryStore
-from etcdpilot.backups.interface import SnapshotStore, StorePair
 from etcdpilot.backups.lineage import REQUESTED, Lineage, UnclearLineage, timeline_of
 from etcdpilot.backups.state_labels import has_former_cas, newest_label, successors
+from etcdpilot.backups.store_interface import SnapshotStore, StorePair
 from etcdpilot.backups.stream.chains import Chain, Chains
 from etcdpilot.backups.stream.recorded_moments import NewestData
 from etcdpilot.backups.stream.segments import segment_name

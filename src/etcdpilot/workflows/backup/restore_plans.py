@@ -11,7 +11,7 @@ from pathlib import Path
 from msgspec import Struct
 
 from etcdpilot.backups.source_member import statuses_of
-from etcdpilot.drivers.registry import driver_of
+from etcdpilot.drivers.driver_registry import driver_of
 from etcdpilot.libs.identifiers import as_hex
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import SpecError, unknown_member
@@ -20,16 +20,16 @@ from etcdpilot.model.knowledge import Known
 from etcdpilot.model.lost_writes import Loss
 from etcdpilot.model.plans.plans import Plan, PlanningInput
 from etcdpilot.model.reports.clearance import Clearance
-from etcdpilot.model.spec.cluster import ClusterSpec
+from etcdpilot.model.spec.cluster_spec import ClusterSpec
 from etcdpilot.model.state.member_state import majority
-from etcdpilot.model.state.operations import OpenOperation
 from etcdpilot.model.state.recorded_state import RecordedState
 from etcdpilot.model.state.restore_record import Restore, RestoreSource, can_bump, identity_of
+from etcdpilot.model.state.unfinished_operations import OpenOperation
 from etcdpilot.model.steps.restore_steps import PrepareData
 from etcdpilot.model.steps.step_facts import DataEffect
-from etcdpilot.observing.recorded_state import remember
 from etcdpilot.observing.restore_source import Terms, require_unchanged, verify_source
 from etcdpilot.observing.starts.failed_starts import damage_of
+from etcdpilot.observing.state_reading import remember
 from etcdpilot.planning.commands.restore import may_have_served, restore_plan
 from etcdpilot.state.directory import StateFolder
 from etcdpilot.state.records import FORMER, MACHINES, OPERATIONS, REVISION
@@ -38,7 +38,7 @@ from etcdpilot.workflows.backup.restore_nonce import next_nonce
 from etcdpilot.workflows.backup.restore_quota import require_quota
 from etcdpilot.workflows.backup.restored_auth import auth_after_restore
 from etcdpilot.workflows.change import planning_input
-from etcdpilot.workflows.change.interface import Agreement, Change, Goal, Planner
+from etcdpilot.workflows.change.change_interface import Agreement, Change, Goal, Planner
 from etcdpilot.workflows.change.lost_hosts import left_out
 from etcdpilot.workflows.change.restore_edits import RestoreEdits
 from etcdpilot.workflows.change.room import with_room_to_restore

@@ -11,10 +11,10 @@ from etcdpilot.model.code_names import DATABASE_FULL
 from etcdpilot.model.etcd.space import MIB, QUOTA_OPTION, is_full
 from etcdpilot.model.plans.plans import Plan
 from etcdpilot.model.reports.database_room import roomy_quota
-from etcdpilot.model.spec.cluster import ClusterSpec
+from etcdpilot.model.spec.cluster_spec import ClusterSpec
 from etcdpilot.model.state.generations import SettingChange
 from etcdpilot.model.state.restore_record import RestoreSource
-from etcdpilot.workflows.change.interface import Change, CurrentFile, NeedsEdit
+from etcdpilot.workflows.change.change_interface import Change, CurrentFile, NeedsEdit
 from etcdpilot.workflows.change.purposes import PendingEdits
 from etcdpilot.workflows.change.restore_edits import higher_quota, smallest_quota
 from etcdpilot.workflows.context.cluster_context import ClusterContext

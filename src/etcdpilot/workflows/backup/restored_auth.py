@@ -13,7 +13,7 @@ from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import SpecError
 from etcdpilot.model.losses import CopyOrigin
 from etcdpilot.model.plans.plans import Plan, Refusal
-from etcdpilot.model.reports.kept_copies import label_of
+from etcdpilot.model.reports.unused_data import label_of
 from etcdpilot.model.sentences import listed, quoted
 from etcdpilot.model.spec.users import ROOT, AuthObservation, AuthSpec, UserSpec, operator_user
 from etcdpilot.model.state.auth_differences import compared

@@ -3,10 +3,10 @@
 import sys
 from copy import replace
 
-from etcdpilot.libs.snapshot.values import RetentionPolicy
+from etcdpilot.libs.snapshot.snapshot_values import RetentionPolicy
 from etcdpilot.model.errors import EtcdpilotError
 from etcdpilot.model.plans.plans import Plan, RetentionCut
-from etcdpilot.model.spec.backups import StreamSpec
+from etcdpilot.model.spec.backup_settings import StreamSpec
 from etcdpilot.model.state.generations import Generation
 from etcdpilot.model.state.retention_settings import Retention
 from etcdpilot.model.units import plural

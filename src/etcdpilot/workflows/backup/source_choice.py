@@ -31,7 +31,7 @@ from etcdpilot.model.steps.step_facts import DataEffect
 from etcdpilot.model.units import plural
 from etcdpilot.observing.restore_source import Terms, verify_source
 from etcdpilot.planning.repair.source import SourceDecision, SourceWish, choose
-from etcdpilot.workflows.backup.losses import (
+from etcdpilot.workflows.backup.restore_losses import (
     copy_of_source,
     offering_kept_copies,
     require_named_source,

@@ -9,7 +9,6 @@ from datetime import UTC, datetime
 from pathlib import Path
 
 from etcdpilot.backups.catalogue import ARCHIVED, GIVEN_UP, StoredBackups, backups, stem_of
-from etcdpilot.backups.interface import AlreadyThere, SnapshotStore, StorePair
 from etcdpilot.backups.lineage import REQUESTED
 from etcdpilot.backups.second_store import repair_backup
 from etcdpilot.backups.state_labels import label_of
@@ -21,11 +20,12 @@ from etcdpilot.backups.store_check import (
     check_backup,
     unreadable,
 )
+from etcdpilot.backups.store_interface import AlreadyThere, SnapshotStore, StorePair
 from etcdpilot.backups.stream.mirror import repair_segment
 from etcdpilot.backups.verification import backup_named, require_own
-from etcdpilot.libs.snapshot.values import Fault, FaultKind, Manifest, Verdict
-from etcdpilot.model.spec.backups import StreamSpec
-from etcdpilot.model.spec.cluster import ClusterSpec
+from etcdpilot.libs.snapshot.snapshot_values import Fault, FaultKind, Manifest, Verdict
+from etcdpilot.model.spec.backup_settings import StreamSpec
+from etcdpilot.model.spec.cluster_spec import ClusterSpec
 from etcdpilot.planning.commands.kept_backups import kept
 from etcdpilot.state.directory import StateFolder
 from etcdpilot.state.last_backup import forget_backup, note_damage

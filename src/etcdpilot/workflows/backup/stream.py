@@ -9,9 +9,9 @@ from datetime import UTC, datetime
 from pathlib import Path
 from time import monotonic
 
-from etcdpilot.backups.interface import NoBucket, StoreFailed, StorePair
 from etcdpilot.backups.lineage import Lineage
 from etcdpilot.backups.source_member import statuses_of
+from etcdpilot.backups.store_interface import NoBucket, StoreFailed, StorePair
 from etcdpilot.backups.stream.chain_retention import delete_segments, expired_segments
 from etcdpilot.backups.stream.chains import Chains
 from etcdpilot.backups.stream.change_feed import OtherCluster
@@ -19,7 +19,7 @@ from etcdpilot.backups.stream.mirror import ChainMirror
 from etcdpilot.backups.stream.recorder import Pace, Recorder, first_to_end
 from etcdpilot.backups.stream.segments import SegmentHead
 from etcdpilot.libs.memory import return_large_blocks
-from etcdpilot.libs.snapshot.values import Manifest
+from etcdpilot.libs.snapshot.snapshot_values import Manifest
 from etcdpilot.model.errors import EtcdpilotError, SpecError
 from etcdpilot.model.etcd.versions import PATTERN, Version
 from etcdpilot.model.knowledge import Known, Unknown

@@ -33,9 +33,9 @@ from etcdpilot.model.reports.copies import (
     Salvaged,
 )
 from etcdpilot.model.reports.raft_logs import Relation
+from etcdpilot.model.reports.salvaged_copies import losses, may_be_base
 from etcdpilot.model.reports.sources import best_source
 from etcdpilot.model.reports.starts import DataReport
-from etcdpilot.model.reports.survivors import losses, may_be_base
 from etcdpilot.model.state.restore_record import LogEnd
 from etcdpilot.observing import restore_source
 from etcdpilot.observing.starts.data_copies import end_of_log

@@ -5,7 +5,7 @@ from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager, suppress
 from typing import TYPE_CHECKING
 
-from etcdpilot.drivers.registry import driver_of
+from etcdpilot.drivers.driver_registry import driver_of
 from etcdpilot.hosts.concurrency import gather_all
 from etcdpilot.model.errors import EtcdpilotError
 from etcdpilot.model.next_step import RESTORES
@@ -23,7 +23,7 @@ from etcdpilot.workflows.change.cluster_lock import at_work
 from etcdpilot.workflows.context.cluster_context import ClusterContext, LockedContext
 
 if TYPE_CHECKING:
-    from etcdpilot.workflows.change.interface import Stage
+    from etcdpilot.workflows.change.change_interface import Stage
 
 REMOVAL_SECONDS = 30.0
 

@@ -9,7 +9,7 @@ from etcdpilot.applying.ca_signer import is_signing
 from etcdpilot.clusterfile.written_settings import HIDDEN, settings_of, with_sections, with_settings
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import Refused, SpecError
-from etcdpilot.model.spec.cluster import ClusterSpec, FileText
+from etcdpilot.model.spec.cluster_spec import ClusterSpec, FileText
 from etcdpilot.model.state.generations import OTHER_RETENTION, AppliedFile, SettingChange, Settings
 from etcdpilot.model.state.retention_settings import Retention, with_retention_of
 from etcdpilot.planning.checks.outdated import after_applying, differences, in_force

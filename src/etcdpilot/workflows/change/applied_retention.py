@@ -12,8 +12,8 @@ from contextlib import suppress
 from copy import replace
 
 from etcdpilot.model.errors import EtcdpilotError
-from etcdpilot.model.spec.backups import BackupSpec, OnMembers
-from etcdpilot.model.spec.cluster import ClusterSpec
+from etcdpilot.model.spec.backup_settings import BackupSpec, OnMembers
+from etcdpilot.model.spec.cluster_spec import ClusterSpec
 from etcdpilot.model.state.generations import AppliedFile, Generation, Settings
 from etcdpilot.model.state.retention_settings import (
     MEMBERS_KEEP,

@@ -8,7 +8,7 @@ from copy import replace
 from functools import partial
 
 from etcdpilot.model.errors import Problem
-from etcdpilot.model.spec.cluster import Discovery, Static
+from etcdpilot.model.spec.cluster_spec import Discovery, Static
 from etcdpilot.model.spec.discovered_members import with_settled
 from etcdpilot.state.records import BOOTSTRAP
 from etcdpilot.workflows.context.cluster_context import ClusterContext, FromFile

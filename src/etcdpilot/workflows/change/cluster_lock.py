@@ -11,7 +11,7 @@ from etcdpilot.applying.host_lock import DESTROY, RECOVER, HeldLock, interrupted
 from etcdpilot.hosts.lock_on_host import HostLock
 from etcdpilot.model.advice import Command
 from etcdpilot.model.errors import SpecError
-from etcdpilot.model.reports.survivors import RECOVERIES
+from etcdpilot.model.reports.salvaged_copies import RECOVERIES
 from etcdpilot.model.spec.abilities import LockPlace
 from etcdpilot.model.state.locks import Progress
 from etcdpilot.state.directory import LockedState, state_home

@@ -6,13 +6,13 @@ from collections.abc import Callable
 from copy import replace
 from urllib.parse import urlsplit
 
-from etcdpilot.etcd.client import CoreClient
+from etcdpilot.etcd.core_client import CoreClient
 from etcdpilot.etcd.v2 import discovery_tokens
 from etcdpilot.libs.identifiers import as_hex, member_id
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import Refused
 from etcdpilot.model.sentences import listed
-from etcdpilot.model.spec.cluster import ClusterSpec, Discovery, MemberSpec
+from etcdpilot.model.spec.cluster_spec import ClusterSpec, Discovery, MemberSpec
 from etcdpilot.model.spec.discovered_members import (
     ResolvedBootstrap,
     of_file,

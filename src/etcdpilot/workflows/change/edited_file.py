@@ -18,12 +18,12 @@ from etcdpilot.model.errors import Problem, Refused, SpecError, StalePlanError
 from etcdpilot.model.inputs import CLUSTER_FILE
 from etcdpilot.model.next_step import RESTORES
 from etcdpilot.model.plans.plans import Plan
-from etcdpilot.model.spec.cluster import ClusterSpec, FileText
+from etcdpilot.model.spec.cluster_spec import ClusterSpec, FileText
 from etcdpilot.state.adoptions import adopted_text
 from etcdpilot.state.directory import StateFolder
 from etcdpilot.state.generation_records import kept_file
 from etcdpilot.workflows.change.applied_retention import recorded_file, with_agreed_timers
-from etcdpilot.workflows.change.interface import Change, CurrentFile
+from etcdpilot.workflows.change.change_interface import Change, CurrentFile
 from etcdpilot.workflows.change.outdated_copies import outdated_first
 from etcdpilot.workflows.change.purposes import every_edit
 from etcdpilot.workflows.context import cluster_context, cluster_file
@@ -127,7 +127,7 @@ async def read_and_edit(path: Path, state: StateFolder, change: Change) -> Edite
 
         wanted = with_written_consumers(wanted, written)
     if wanted.pods is not None:
-        from etcdpilot.workflows.context.resources import require_consent_of_resource
+        from etcdpilot.workflows.context.operated_clusters import require_consent_of_resource
 
         await require_consent_of_resource(wanted, change.command, edits=text != before)
     if not change.applies_retention:

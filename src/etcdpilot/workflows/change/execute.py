@@ -19,10 +19,7 @@ from etcdpilot.observing.clock import SystemClock
 from etcdpilot.state.directory import LockedState, StateFolder
 from etcdpilot.state.lock import locked
 from etcdpilot.state.runs import recorded
-from etcdpilot.workflows.change.cluster_lock import hosts_locked
-from etcdpilot.workflows.change.edited_file import EditedFile, read_and_edit
-from etcdpilot.workflows.change.final_checks import require_complete
-from etcdpilot.workflows.change.interface import (
+from etcdpilot.workflows.change.change_interface import (
     Change,
     ChangeOutcome,
     Dialog,
@@ -30,6 +27,9 @@ from etcdpilot.workflows.change.interface import (
     NeedsEdit,
     Stage,
 )
+from etcdpilot.workflows.change.cluster_lock import hosts_locked
+from etcdpilot.workflows.change.edited_file import EditedFile, read_and_edit
+from etcdpilot.workflows.change.final_checks import require_complete
 from etcdpilot.workflows.change.lost_hosts import still_lost
 from etcdpilot.workflows.change.other_identity import outdated_before_errors, require_known_identity
 from etcdpilot.workflows.change.outdated_copies import if_current, outdated_first

@@ -8,8 +8,8 @@ from etcdpilot.model.reports.status import Status
 from etcdpilot.model.sentences import listed
 from etcdpilot.planning.commands.apply import unfinished
 from etcdpilot.planning.commands.final_verdict import verdict
-from etcdpilot.workflows.change.answers import status_of_cluster
-from etcdpilot.workflows.change.interface import ChangeOutcome, Goal, Stage
+from etcdpilot.workflows.change.change_interface import ChangeOutcome, Goal, Stage
+from etcdpilot.workflows.change.first_answers import status_of_cluster
 from etcdpilot.workflows.change.plan_loop import require_no_refusals
 
 SETTLING_SECONDS = 10.0  # for an election, or a busy member, right after the last step

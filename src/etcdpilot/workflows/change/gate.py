@@ -18,7 +18,7 @@ from etcdpilot.diagnosing.database.history_rules import (
     ways_to_choose,
 )
 from etcdpilot.diagnosing.faults.start_faults import failed_member, member_for
-from etcdpilot.drivers.registry import driver_of
+from etcdpilot.drivers.driver_registry import driver_of
 from etcdpilot.libs.memory import ABOVE_LEAVES, return_large_blocks
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.consent import Consent
@@ -31,7 +31,7 @@ from etcdpilot.model.plans.plans import Plan, Refusal
 from etcdpilot.model.reports.clearance import Clearance, PlannedLoss, open_topic
 from etcdpilot.model.reports.copies import NO_COPIES, Copies, DataCopy
 from etcdpilot.model.reports.evidence import ClusterEvidence
-from etcdpilot.model.reports.given_up import given_up_beside
+from etcdpilot.model.reports.given_up_histories import given_up_beside
 from etcdpilot.model.reports.histories import History
 from etcdpilot.model.reports.starts import MemberLocation, StartEvidence
 from etcdpilot.model.sentences import listed
@@ -41,15 +41,14 @@ from etcdpilot.model.steps.correction_steps import RecordCorrections
 from etcdpilot.model.steps.restore_steps import KeepDeletedFiles
 from etcdpilot.model.steps.steps import MoveData
 from etcdpilot.observing.starts.failed_starts import examine
-from etcdpilot.planning.checks import copies as checks
+from etcdpilot.planning.checks import copy_checks as checks
 from etcdpilot.planning.checks import stops
-from etcdpilot.planning.checks.copies import AffectedMembers
+from etcdpilot.planning.checks.copy_checks import AffectedMembers
 from etcdpilot.planning.checks.gate_verdict import Readings, gate
 from etcdpilot.planning.checks.general_checks import preceded_by, with_late_comparison
 from etcdpilot.planning.checks.renewals import renewal_refusal
-from etcdpilot.workflows.change.failed_starts import holder_of_deleted_data, locate_member
-from etcdpilot.workflows.change.interface import CheckedPlan
-from etcdpilot.workflows.change.late_comparison import (
+from etcdpilot.workflows.change.change_interface import CheckedPlan
+from etcdpilot.workflows.change.comparison_timing import (
     gives_up_no_write,
     large_voters,
     may_compare_late,
@@ -57,6 +56,7 @@ from etcdpilot.workflows.change.late_comparison import (
 )
 from etcdpilot.workflows.change.matching_keys import look_and_compare
 from etcdpilot.workflows.change.member_copies import MemberReader, unread
+from etcdpilot.workflows.change.member_locations import holder_of_deleted_data, locate_member
 from etcdpilot.workflows.change.returned_members import answering_on_left_hosts
 from etcdpilot.workflows.change.voter_agreement import (
     serving_and_set_aside,
@@ -79,7 +79,7 @@ async def through_gate(
 
     All keys of the voters are compared if a member joins, or if one that serves leaves
     (`voter_agreement.py`). For large databases, that may be left to the promotion
-    (`late_comparison.py`). `read` has the copies on volumes that only the caller could read.
+    (`comparison_timing.py`). `read` has the copies on volumes that only the caller could read.
     """
     affected = await affected_members(plan, context)
     if affected.closing:

@@ -17,9 +17,9 @@ from pathlib import Path
 from etcdpilot.applying.host_lock import HeldLock, held_by_another
 from etcdpilot.etcd.api.leases import KeptLease
 from etcdpilot.etcd.api.txn import Aspect, If, Put
-from etcdpilot.etcd.client import CoreClient
+from etcdpilot.etcd.call_errors import Denied, OutOfSpace, Rejected, Unavailable, UnknownOutcome
 from etcdpilot.etcd.cluster_connection import ClusterConnection
-from etcdpilot.etcd.errors import Denied, OutOfSpace, Rejected, Unavailable, UnknownOutcome
+from etcdpilot.etcd.core_client import CoreClient
 from etcdpilot.files.file_locks import try_lock
 from etcdpilot.files.permissions import make_private_directory
 from etcdpilot.hosts.lock_on_host import STALE_SECONDS

@@ -8,7 +8,7 @@ from etcdpilot.model.code_names import OUTDATED_KUBEADM_CONFIG, UNLISTED_API_SER
 from etcdpilot.model.findings import Finding
 from etcdpilot.model.knowledge import known_values
 from etcdpilot.model.sentences import listed
-from etcdpilot.model.spec.cluster import ClusterSpec
+from etcdpilot.model.spec.cluster_spec import ClusterSpec
 from etcdpilot.model.spec.consumers import KubeadmConfig
 from etcdpilot.observing.installed.consumer_host_files import look_at_consumer
 from etcdpilot.rendering.consumer_flags import flag_value

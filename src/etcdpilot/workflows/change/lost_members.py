@@ -7,11 +7,11 @@ import asyncio
 from collections.abc import Collection
 from contextlib import suppress
 
-from etcdpilot.drivers.registry import driver_of
+from etcdpilot.drivers.driver_registry import driver_of
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import HostFailed
 from etcdpilot.model.reports.reachability import LostMemberProbes
-from etcdpilot.model.spec.cluster import MemberSpec
+from etcdpilot.model.spec.cluster_spec import MemberSpec
 from etcdpilot.observing.probes.from_hosts import look_from
 from etcdpilot.state.restores import begun, unfinished
 from etcdpilot.workflows.context.cluster_context import ClusterContext

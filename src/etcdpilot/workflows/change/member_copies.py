@@ -21,14 +21,14 @@ from etcdpilot.model.reports.evidence import ClusterEvidence
 from etcdpilot.model.reports.histories import contested, histories_of
 from etcdpilot.model.reports.raft_logs import NO_LOG, RaftLog, Relation, compare_logs
 from etcdpilot.model.reports.starts import DataReport, MemberLocation, StartEvidence
-from etcdpilot.model.spec.cluster import ClusterSpec
+from etcdpilot.model.spec.cluster_spec import ClusterSpec
 from etcdpilot.model.state.installed import machine_at
-from etcdpilot.workflows.change.failed_starts import locate_member
+from etcdpilot.workflows.change.member_locations import locate_member
 
 if TYPE_CHECKING:
-    from etcdpilot.drivers.interface import Driver
-    from etcdpilot.etcd.client import CoreClient
+    from etcdpilot.drivers.driver_interface import Driver
     from etcdpilot.etcd.cluster_connection import ClusterConnection
+    from etcdpilot.etcd.core_client import CoreClient
     from etcdpilot.hosts.scripts.failed_start_scripts import RunScript
     from etcdpilot.workflows.context.cluster_context import ClusterContext
 
@@ -334,7 +334,7 @@ class MemberReader:
 
     def driver(self, name: str) -> Driver:
         """Return the platform driver for this member of the cluster file."""
-        from etcdpilot.drivers.registry import driver_of
+        from etcdpilot.drivers.driver_registry import driver_of
 
         wanted = self.spec_with(name)
         assert wanted is not None
@@ -377,7 +377,7 @@ class MemberReader:
 async def is_in_old_data(copy: DataCopy, run: RunScript, place: MemberLocation) -> bool:
     """Tell whether data that was set aside at this place has the last write of the copy."""
     from etcdpilot.observing.starts.data_files import entries_at
-    from etcdpilot.observing.starts.kept_copies import places_set_aside
+    from etcdpilot.observing.starts.kept_copy_search import places_set_aside
 
     log = replace(copy.log, committed=copy.log.written)  # it may have been acknowledged
     for aside in await places_set_aside(run, place):

@@ -6,12 +6,12 @@ from typing import TYPE_CHECKING
 
 from etcdpilot.model.errors import SpecError
 from etcdpilot.model.sentences import quoted
-from etcdpilot.model.spec.cluster import ClusterSpec
+from etcdpilot.model.spec.cluster_spec import ClusterSpec
 from etcdpilot.model.spec.users import ROOT, Login, UserSpec, operator_user
 from etcdpilot.state.user_passwords import new_password, password_record
 
 if TYPE_CHECKING:
-    from etcdpilot.workflows.change.interface import Change, CurrentFile
+    from etcdpilot.workflows.change.change_interface import Change, CurrentFile
 
 
 def with_new_passwords(change: Change, names: Sequence[str]) -> Change:

@@ -12,13 +12,13 @@ from etcdpilot.model.errors import PLAN_AGAIN, Refused, StalePlanError
 from etcdpilot.model.etcd.v2_api import REMOVED
 from etcdpilot.model.plans.events import Done, Event, PlanBecameStale, Waiting
 from etcdpilot.model.plans.plans import Plan, PlanningInput, Refusal
-from etcdpilot.model.spec.cluster import ClusterSpec
-from etcdpilot.model.spec.files import FileToWrite
+from etcdpilot.model.spec.cluster_spec import ClusterSpec
+from etcdpilot.model.spec.host_files import FileToWrite
 from etcdpilot.model.state.recorded_state import RecordedState
 from etcdpilot.model.steps.release_steps import CheckOldRelease, CheckStoredMembership
 from etcdpilot.model.steps.step_facts import Trait, hosts_with_trait
 from etcdpilot.model.steps.steps import SaveSnapshot
-from etcdpilot.observing.recorded_state import remember_identity
+from etcdpilot.observing.state_reading import remember_identity
 from etcdpilot.planning.checks.given import missing_file_refusals
 from etcdpilot.planning.converge.revocation_changes import unlisted_warnings
 from etcdpilot.state.schedules import missing_schedules
@@ -127,7 +127,7 @@ async def prepare(context: ClusterContext, agreed: Plan) -> None:
     Raises SpecError if one is missing. No host is changed.
     """
     from etcdpilot.applying.ca_signer import unlock
-    from etcdpilot.applying.versions import fetch_programs
+    from etcdpilot.applying.installing import fetch_programs
 
     await ask_in_own_thread(lambda: unlock(agreed, context.wanted, context.state))
     is_new = not context.identity.formed
@@ -140,9 +140,9 @@ async def check_before_edit(context: ClusterContext, agreed: Plan, before: Clust
     They look for the releases that members must start with first, unsafe leases and v2 data. If
     one fails, the fix is another change, which needs the file as it was `before`.
     """
+    from etcdpilot.applying.installing import fetch_previous_programs
     from etcdpilot.applying.next_release import require_safe_leases
     from etcdpilot.applying.v2_data import require_no_v2_data
-    from etcdpilot.applying.versions import fetch_previous_programs
 
     if before.source != context.wanted.source:
         await fetch_previous_programs(agreed, context.wanted, context.hosts)
@@ -302,7 +302,7 @@ def plan_from_inputs(
     context: ClusterContext, inputs: PlanningInput, *, ends_watches: bool = False
 ) -> Plan:
     """Plan `apply`, and add the refusals and warnings that depend on files of this machine."""
-    from etcdpilot.applying.versions import source_refusals
+    from etcdpilot.applying.installing import source_refusals
     from etcdpilot.planning.commands.apply import plan as apply_plan
 
     full_plan = apply_plan(

@@ -12,7 +12,7 @@ from etcdpilot.model.errors import Busy, EtcdpilotError, NotInCharge, Outdated
 from etcdpilot.model.knowledge import Absent, Known, Unknown
 from etcdpilot.model.next_step import RESTORES
 from etcdpilot.model.sentences import listed
-from etcdpilot.model.spec.cluster import ClusterSpec, FileText
+from etcdpilot.model.spec.cluster_spec import ClusterSpec, FileText
 from etcdpilot.model.state.generations import (
     CLUSTER_ID,
     AppliedFile,

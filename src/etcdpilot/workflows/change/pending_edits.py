@@ -9,7 +9,7 @@ from etcdpilot.model.advice import Advice, Command, Remedy
 from etcdpilot.model.errors import Refused
 from etcdpilot.model.next_step import RESTORES
 from etcdpilot.model.plans.plans import Plan, Refusal
-from etcdpilot.model.spec.cluster import ClusterSpec
+from etcdpilot.model.spec.cluster_spec import ClusterSpec
 from etcdpilot.model.state.generations import AppliedFile, SettingChange
 from etcdpilot.model.steps.step_facts import Trait
 from etcdpilot.observing.clock import SystemClock
@@ -20,10 +20,10 @@ from etcdpilot.state.directory import LockedState, StateFolder
 from etcdpilot.state.generation_records import has_had
 from etcdpilot.state.records import GENERATION, ROLLOUT
 from etcdpilot.workflows.change.applied_file import as_applied, keep_if_applied, pending_edits
-from etcdpilot.workflows.change.generations import authorship
-from etcdpilot.workflows.change.interface import Change, Goal, Origin
+from etcdpilot.workflows.change.change_interface import Change, Goal, Origin
 from etcdpilot.workflows.change.outdated_copies import HINT_SECONDS, is_reverted, is_tracked, latest
 from etcdpilot.workflows.change.purposes import PendingEdits
+from etcdpilot.workflows.change.recording_generations import authorship
 from etcdpilot.workflows.context.cluster_context import ClusterContext
 
 Edits = tuple[SettingChange, ...]
@@ -129,7 +129,7 @@ async def basis_for_resource(
 
     Returns None during a rollout: the running spec may be the one that has failed.
     """
-    from etcdpilot.workflows.context.resources import running_file
+    from etcdpilot.workflows.context.operated_clusters import running_file
 
     generation, text = state.read(GENERATION), await running_file(written)
     if text is None or state.read(ROLLOUT) is not None:

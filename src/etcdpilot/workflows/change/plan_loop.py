@@ -15,13 +15,13 @@ from etcdpilot.model.plans.saved_plans import first_difference, without_reason
 from etcdpilot.model.state.generations import Generation
 from etcdpilot.model.steps.step_facts import DataEffect, Trait, affected, hosts_with_trait
 from etcdpilot.planning.checks.guard_files import without_guard_files
-from etcdpilot.workflows.change import lost_hosts, open_operations, operations
-from etcdpilot.workflows.change.generations import StageGenerations
-from etcdpilot.workflows.change.interface import Agreement, Change, CheckedPlan, Goal, Stage
+from etcdpilot.workflows.change import lost_hosts, operation_guard, operations
+from etcdpilot.workflows.change.change_interface import Agreement, Change, CheckedPlan, Goal, Stage
 from etcdpilot.workflows.change.lost_members import require_lost
 from etcdpilot.workflows.change.peer_reach import with_peers_in_reach
+from etcdpilot.workflows.change.recording_generations import StageGenerations
 from etcdpilot.workflows.change.room import with_room_to_join
-from etcdpilot.workflows.change.way_back import record_given_up
+from etcdpilot.workflows.change.way_back_notice import record_given_up
 from etcdpilot.workflows.context.cluster_context import ClusterContext
 
 FRESH = timedelta(seconds=3)
@@ -79,7 +79,7 @@ async def follow_plans(
             remedy=Remedy("Find out why, then run the same command again:", Command("doctor")),
         )
     assert first is not None
-    open_operations.close_finished_operations(stage.context, change.command, plan)
+    operation_guard.close_finished_operations(stage.context, change.command, plan)
     return first, plan
 
 
@@ -110,7 +110,7 @@ def touches_data(plan: Plan, context: ClusterContext) -> bool:
 
     The stops of a restore do not count, because its steps compare the data again.
     """
-    from etcdpilot.planning.checks.copies import affected_members
+    from etcdpilot.planning.checks.copy_checks import affected_members
 
     effects: set[DataEffect] = set()
     for step in plan.bare_steps:
@@ -135,7 +135,7 @@ async def checked_plan(
     Raises Refused if an open operation forbids its command. A trial skips most of these checks:
     it is never carried out, and follows a diagnosis that has compared the copies already.
     """
-    await open_operations.require_allowed(context, change.command)
+    await operation_guard.require_allowed(context, change.command)
     cautions: tuple[str, ...] = ()
     lost_hosts.assume_lost(context, change.lost_hosts)
     if change.command in RESTORES:
@@ -247,7 +247,7 @@ async def record_beginning(
     stage.change.record(stage.context)
     await record_given_up(stage.context, checked.given_up)
     if stage.change.goal is Goal.MATCH_FILE:
-        open_operations.record_open_operations(stage.context, stage.change.command)
+        operation_guard.record_open_operations(stage.context, stage.change.command)
 
 
 async def follow_plan(

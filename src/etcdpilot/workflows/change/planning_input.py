@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING
 
 from etcdpilot.libs.identifiers import as_hex
 from etcdpilot.model.plans.plans import PlanningInput
-from etcdpilot.model.spec.cluster import ClusterSpec
+from etcdpilot.model.spec.cluster_spec import ClusterSpec
 from etcdpilot.model.spec.issuers import KEY_IS_OUTSIDE
 from etcdpilot.model.spec.revocations import EMPTY_LIST
 from etcdpilot.model.state.membership import MemberState
@@ -15,7 +15,7 @@ from etcdpilot.model.state.observation import Observation
 from etcdpilot.model.state.recorded_state import RecordedState
 from etcdpilot.model.state.restore_record import token_hash
 from etcdpilot.observing.members.cluster_observation import observe
-from etcdpilot.observing.recorded_state import open_connection, remember, remember_identity
+from etcdpilot.observing.state_reading import open_connection, remember, remember_identity
 from etcdpilot.platforms.member_files import all_files, last_certificates
 from etcdpilot.rendering.certificate_files import with_lists_to_read
 from etcdpilot.rendering.schedule import kept_schedules

@@ -24,13 +24,13 @@ from etcdpilot.model.findings import Finding
 from etcdpilot.model.plans.plans import Plan, Refusal
 from etcdpilot.model.reports.finding_groups import folded, merged
 from etcdpilot.model.reports.host_checks import HERE, HostConditions, Link
-from etcdpilot.model.spec.cluster import ClusterSpec, MemberSpec
+from etcdpilot.model.spec.cluster_spec import ClusterSpec, MemberSpec
 from etcdpilot.model.steps.step_facts import DataEffect, Trait, affected, hosts_with_trait
 from etcdpilot.model.steps.steps import Step, WriteFiles
 from etcdpilot.observing import new_hosts
 from etcdpilot.observing.dns_lookups import host_of
 from etcdpilot.observing.probes import open_ports
-from etcdpilot.platforms.registry import platform_of
+from etcdpilot.platforms.platform_registry import platform_of
 
 if TYPE_CHECKING:
     from etcdpilot.workflows.context.cluster_context import ClusterContext

@@ -14,11 +14,11 @@ from msgspec import Struct
 
 from etcdpilot.model.etcd.etcd_options import available, option
 from etcdpilot.model.etcd.versions import Version
-from etcdpilot.model.spec.pods import numbered_members
+from etcdpilot.model.spec.pod_spec import numbered_members
 from etcdpilot.model.state.generations import SettingChange
 
 if TYPE_CHECKING:
-    from etcdpilot.model.spec.cluster import ClusterSpec
+    from etcdpilot.model.spec.cluster_spec import ClusterSpec
 
 OPTION = re.compile(r"(?:etcd|members\[[^]]*\])\.options\.(.+)")
 # The keys of a member's entry that belong to its machine.

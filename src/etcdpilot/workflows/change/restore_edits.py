@@ -11,15 +11,15 @@ from dataclasses import dataclass
 from pathlib import Path
 from urllib.parse import urlsplit
 
-from etcdpilot.drivers.registry import driver_of
+from etcdpilot.drivers.driver_registry import driver_of
 from etcdpilot.hosts.cluster_hosts import hosts_of
 from etcdpilot.libs.snapshot.bbolt import BoltFile, Corrupt
 from etcdpilot.libs.snapshot.tables import read_tables
 from etcdpilot.model.errors import HostFailed
 from etcdpilot.model.etcd.space import DEFAULT_QUOTA
 from etcdpilot.model.etcd.versions import Version
-from etcdpilot.model.spec.cluster import ClusterSpec, MemberSpec
-from etcdpilot.model.spec.pods import amount
+from etcdpilot.model.spec.cluster_spec import ClusterSpec, MemberSpec
+from etcdpilot.model.spec.pod_spec import amount
 from etcdpilot.model.state.generations import SettingChange
 from etcdpilot.planning.checks.new_data import is_too_small
 from etcdpilot.planning.checks.outdated import is_tunable

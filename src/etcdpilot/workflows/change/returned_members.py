@@ -9,7 +9,7 @@ from etcdpilot.etcd.endpoints import Endpoint
 from etcdpilot.etcd.transport.probe_deadlines import scaled
 from etcdpilot.libs.prompts import timeout_after_questions
 from etcdpilot.model.knowledge import Known
-from etcdpilot.model.spec.cluster import MemberSpec
+from etcdpilot.model.spec.cluster_spec import MemberSpec
 from etcdpilot.model.state.observation import HostObservation, ReturnedMember
 from etcdpilot.observing.members.member_status import former_cluster_at
 from etcdpilot.workflows.context.machines import left_machines
@@ -42,7 +42,7 @@ async def look_at_old_hosts(
 
     Most are gone for good, so none is waited for long.
     """
-    from etcdpilot.model.spec.files import FileSpec, Text
+    from etcdpilot.model.spec.host_files import FileSpec, Text
     from etcdpilot.observing.members.cluster_observation import look
 
     former = tuple(dict.fromkeys((*context.wanted.former, *machines)))

@@ -12,8 +12,8 @@ from contextlib import suppress
 from copy import replace
 from typing import TYPE_CHECKING, NamedTuple
 
-from etcdpilot.drivers.registry import driver_of
-from etcdpilot.hosts.data_directory.disk_room import disk_use, disks_of
+from etcdpilot.drivers.driver_registry import driver_of
+from etcdpilot.hosts.data_directory.disk_usage import disk_use, disks_of
 from etcdpilot.hosts.scripts.failed_start_scripts import RunScript
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.code_names import TOO_LITTLE_DISK_SPACE
@@ -136,7 +136,7 @@ def shortage_document(shortage: Shortage) -> dict[str, object]:
 
 async def fillers_of(disk: DiskSpace, members: Iterable[MeasuredMember]) -> DiskFillers:
     """Find the kept copies and the temporary files of these members on one disk."""
-    from etcdpilot.observing.starts.kept_copies import kept_beside
+    from etcdpilot.observing.starts.kept_copy_search import kept_beside
 
     copies: dict[str, DataCopy] = {}
     leftovers: list[tuple[str, int]] = []
@@ -217,7 +217,7 @@ def foreign_data(steps: Sequence[Step], context: ClusterContext) -> dict[str, Me
     """Return the data directory of each external member, as it is after the plan's corrections."""
     from etcdpilot.hosts.data_directory.member_data import MemberData
     from etcdpilot.hosts.foreign.foreign_member import ForeignMember
-    from etcdpilot.workflows.change.failed_starts import locate_member
+    from etcdpilot.workflows.change.member_locations import locate_member
 
     places = {}
     for member in context.installed:

@@ -4,13 +4,13 @@ from copy import replace
 from functools import partial
 
 from etcdpilot.diagnosing.members.option_risks import shared_options
-from etcdpilot.drivers.registry import driver_of
+from etcdpilot.drivers.driver_registry import driver_of
 from etcdpilot.model.errors import StalePlanError
 from etcdpilot.model.etcd.comparison import Effort
 from etcdpilot.model.member_refs import retired
 from etcdpilot.model.next_step import RESTORES
 from etcdpilot.model.plans.plans import Plan
-from etcdpilot.model.spec.cluster import FileText
+from etcdpilot.model.spec.cluster_spec import FileText
 from etcdpilot.model.state.generations import Generation
 from etcdpilot.model.steps.member_steps import AddLearner, RemoveMember
 from etcdpilot.model.steps.step_facts import Trait, hosts_with_trait
@@ -22,16 +22,16 @@ from etcdpilot.state.stopped_members import forget_stops
 from etcdpilot.state.user_passwords import keep_root_password
 from etcdpilot.workflows.change import operations
 from etcdpilot.workflows.change.abandoned_restores import leaving_nothing_unpacked
+from etcdpilot.workflows.change.change_interface import ChangeOutcome, CheckedPlan, Goal, Stage
 from etcdpilot.workflows.change.cluster_lock import write_pending_records
 from etcdpilot.workflows.change.edited_file import EditedFile, forget_replaced, replace_text
 from etcdpilot.workflows.change.final_checks import final_status
-from etcdpilot.workflows.change.generations import StageGenerations
-from etcdpilot.workflows.change.interface import ChangeOutcome, CheckedPlan, Goal, Stage
 from etcdpilot.workflows.change.lost_hosts import forget_replaced_hosts, record_late_silence
-from etcdpilot.workflows.change.open_operations import abandon_destruction
+from etcdpilot.workflows.change.operation_guard import abandon_destruction
 from etcdpilot.workflows.change.outdated_copies import latest, require_current
 from etcdpilot.workflows.change.plan_loop import follow_plan, follow_plans
-from etcdpilot.workflows.change.way_back import ending_with_way_back
+from etcdpilot.workflows.change.recording_generations import StageGenerations
+from etcdpilot.workflows.change.way_back_notice import ending_with_way_back
 from etcdpilot.workflows.context.cluster_context import LockedContext
 from etcdpilot.workflows.context.machines import note_machines, note_new_addresses
 

@@ -6,13 +6,13 @@ from hashlib import sha256
 from pathlib import Path
 
 from etcdpilot.backups.catalogue import state_copies_of
-from etcdpilot.backups.interface import SnapshotStore, StoreFailed, read_all
 from etcdpilot.backups.state_labels import label_of
+from etcdpilot.backups.store_interface import SnapshotStore, StoreFailed, read_all
 from etcdpilot.backups.verification import backups
 from etcdpilot.libs.snapshot.origins import StateLabel
-from etcdpilot.libs.snapshot.values import Manifest
+from etcdpilot.libs.snapshot.snapshot_values import Manifest
 from etcdpilot.model.errors import Busy, EtcdpilotError, SpecError
-from etcdpilot.model.spec.cluster import ClusterSpec
+from etcdpilot.model.spec.cluster_spec import ClusterSpec
 from etcdpilot.model.store_errors import StateUnavailable
 from etcdpilot.observing.clock import SystemClock
 from etcdpilot.state.directory import StateFolder

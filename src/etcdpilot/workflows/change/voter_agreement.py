@@ -21,9 +21,9 @@ from etcdpilot.model.reports.histories import differences_in
 from etcdpilot.model.sentences import listed
 from etcdpilot.model.steps.member_steps import MoveLeader
 from etcdpilot.observing.members.voter_keys import ask_members
-from etcdpilot.planning.checks.copies import AffectedMembers
+from etcdpilot.planning.checks.copy_checks import AffectedMembers
 from etcdpilot.planning.checks.general_checks import preceded_by
-from etcdpilot.workflows.change.late_comparison import promoted_by
+from etcdpilot.workflows.change.comparison_timing import promoted_by
 from etcdpilot.workflows.context.cluster_context import ClusterContext
 
 

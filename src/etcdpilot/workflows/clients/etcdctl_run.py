@@ -14,7 +14,7 @@ from etcdpilot.model.advice import mention
 from etcdpilot.model.errors import Refused
 from etcdpilot.model.etcd.v2_api import OFF_BY_DEFAULT, V2Store
 from etcdpilot.model.etcd.versions import Version
-from etcdpilot.model.spec.cluster import MemberSpec
+from etcdpilot.model.spec.cluster_spec import MemberSpec
 from etcdpilot.model.spec.users import ROOT
 from etcdpilot.releases.etcdctl_program import (
     EtcdctlConnection,
@@ -35,7 +35,7 @@ def without_old_members(chosen: Cluster) -> tuple[str, ...]:
         return chosen.wanted.client_urls
     import asyncio
 
-    from etcdpilot.observing.recorded_state import may_have_missed_a_restore
+    from etcdpilot.observing.state_reading import may_have_missed_a_restore
 
     if not may_have_missed_a_restore(state, chosen.wanted.names):
         return chosen.wanted.client_urls

@@ -21,7 +21,7 @@ from etcdpilot.planning.commands.space_plans import Worth
 from etcdpilot.planning.converge.repair_first import WHOLE
 from etcdpilot.releases.named_releases import shelf_of
 from etcdpilot.workflows.change import operations
-from etcdpilot.workflows.change.interface import Change, Goal
+from etcdpilot.workflows.change.change_interface import Change, Goal
 from etcdpilot.workflows.change.new_passwords import with_new_passwords
 from etcdpilot.workflows.change.purposes import every_edit
 from etcdpilot.workflows.context.backup_stores import store_of
@@ -288,8 +288,8 @@ async def restore(
     """
     from etcdpilot.workflows.backup.cancel_restore import cancelling
     from etcdpilot.workflows.backup.latest_on_members import opened_for_restore
-    from etcdpilot.workflows.backup.restore import SnapshotFile, restoring, terms_for
     from etcdpilot.workflows.backup.restore_plans import RestoreOptions
+    from etcdpilot.workflows.backup.snapshot_restore import SnapshotFile, restoring, terms_for
     from etcdpilot.workflows.context.recorded_changes import chains_in
 
     options = RestoreOptions(lost=tuple(lost), keep_revisions=keep_revisions)

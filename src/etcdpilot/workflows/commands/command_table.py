@@ -14,7 +14,7 @@ from typing import TYPE_CHECKING, Any
 
 from etcdpilot.model.advice import Command, Remedy, is_option
 from etcdpilot.model.errors import SpecError
-from etcdpilot.workflows.change.interface import Change
+from etcdpilot.workflows.change.change_interface import Change
 from etcdpilot.workflows.commands import command_changes
 
 if TYPE_CHECKING:

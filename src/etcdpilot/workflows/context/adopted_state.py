@@ -12,8 +12,8 @@ from pathlib import Path
 from typing import Any
 
 from etcdpilot.applying.ca_signer import read as read_signer_file
-from etcdpilot.applying.certificates import new_operator
-from etcdpilot.drivers.registry import driver_of
+from etcdpilot.applying.certificate_issuing import new_operator
+from etcdpilot.drivers.driver_registry import driver_of
 from etcdpilot.etcd.cluster_connection import TlsCredentials
 from etcdpilot.files.user_files import clean_pem
 from etcdpilot.hosts.cluster_hosts import ClusterHosts
@@ -26,7 +26,7 @@ from etcdpilot.model.advice import Remedy
 from etcdpilot.model.edits import SpecEdit
 from etcdpilot.model.errors import ClusterFailed, EtcdpilotError, HostFailed, SpecError
 from etcdpilot.model.spec.certificates import CertificateSpec
-from etcdpilot.model.spec.cluster import ClusterSpec, MemberSpec
+from etcdpilot.model.spec.cluster_spec import ClusterSpec, MemberSpec
 from etcdpilot.model.spec.logins import HostArgument
 from etcdpilot.model.spec.users import ROOT
 from etcdpilot.model.state.adoptable import address_of
@@ -44,7 +44,7 @@ from etcdpilot.observing.installed.adoptable_members import (
     with_authority,
 )
 from etcdpilot.observing.lost_state import marker
-from etcdpilot.observing.recorded_state import operator
+from etcdpilot.observing.state_reading import operator
 from etcdpilot.pki.authority import issue, key_names, load_authority
 from etcdpilot.pki.certificate_parser import load_certificates, pem, read_certificates
 from etcdpilot.pki.private_keys import load_key, public_key_digest

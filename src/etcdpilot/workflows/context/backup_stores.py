@@ -4,13 +4,13 @@ from pathlib import Path
 from typing import TYPE_CHECKING
 
 from etcdpilot.model.errors import EtcdpilotError
-from etcdpilot.model.spec.backups import StoreSpec
-from etcdpilot.model.spec.cluster import ClusterSpec
+from etcdpilot.model.spec.backup_settings import StoreSpec
+from etcdpilot.model.spec.cluster_spec import ClusterSpec
 from etcdpilot.state.directory import StateFolder
 
 if TYPE_CHECKING:
-    from etcdpilot.backups.interface import SnapshotStore
     from etcdpilot.backups.keyring import Keyring
+    from etcdpilot.backups.store_interface import SnapshotStore
 
 LOCAL_STORE = "backups"  # below the state directory
 
@@ -24,7 +24,7 @@ def keyring_of(wanted: ClusterSpec, root: Path) -> Keyring:
 def store_of(wanted: ClusterSpec, root: Path, url: str | None = None) -> SnapshotStore:
     """Open the store at `url` alone. Without one, open the cluster's store, which then carries the
     second one."""
-    from etcdpilot.backups.interface import StorePair
+    from etcdpilot.backups.store_interface import StorePair
 
     first, copy = single_store(wanted, root, url), wanted.backup.copy if wanted.backup else None
     if url is not None or copy is None:
@@ -68,7 +68,7 @@ def stores_of(wanted: ClusterSpec, root: Path) -> tuple[SnapshotStore, ...]:
 
 async def missing_directories(wanted: ClusterSpec, root: Path) -> tuple[str, ...]:
     """Return the URLs of the cluster file's stores that are not mounted."""
-    from etcdpilot.backups.interface import StoreMissing
+    from etcdpilot.backups.store_interface import StoreMissing
 
     missing = []
     for place in wanted.backup.stores if wanted.backup else ():

@@ -12,7 +12,7 @@ from msgspec import Struct
 
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import Problem, SpecError
-from etcdpilot.model.spec.cluster import ClientAccess, ClusterSpec
+from etcdpilot.model.spec.cluster_spec import ClientAccess, ClusterSpec
 from etcdpilot.model.spec.managers import Manager
 from etcdpilot.state.directory import StateFolder
 from etcdpilot.state.records import IMPORTING

@@ -19,7 +19,7 @@ from etcdpilot.etcd.cluster_connection import ClientConfig, ClusterConnection, T
 from etcdpilot.hosts.cluster_hosts import ClusterHosts, hosts_of
 from etcdpilot.libs.identifiers import as_hex, cluster_id, member_id
 from etcdpilot.model.errors import EtcdpilotError, Problem, SpecError
-from etcdpilot.model.spec.cluster import (
+from etcdpilot.model.spec.cluster_spec import (
     ClientAccess,
     ClusterSpec,
     Discovery,
@@ -29,9 +29,9 @@ from etcdpilot.model.spec.cluster import (
 from etcdpilot.model.spec.discovered_members import with_settled
 from etcdpilot.model.spec.interfaces import unread, with_addresses
 from etcdpilot.model.state.installed import InstalledMember, manager_of
-from etcdpilot.model.state.operations import OperationKind
+from etcdpilot.model.state.unfinished_operations import OperationKind
 from etcdpilot.observing.clock import Clock, SystemClock
-from etcdpilot.observing.recorded_state import open_connection
+from etcdpilot.observing.state_reading import open_connection
 from etcdpilot.state.directory import LockedState, StateFolder, root_without_file
 from etcdpilot.state.records import ADDRESSES, BOOTSTRAP, CLIENT_CA, Identity
 from etcdpilot.workflows.context.machines import former_machines, with_kept_timers

@@ -7,7 +7,7 @@ from etcdpilot.clusterfile import checked_file_cache
 from etcdpilot.files.permissions import is_trusted, require_trusted
 from etcdpilot.files.user_files import folder_of, read_text
 from etcdpilot.model.errors import Problem
-from etcdpilot.model.spec.cluster import ClusterSpec, Directory, FileText, Wheel
+from etcdpilot.model.spec.cluster_spec import ClusterSpec, Directory, FileText, Wheel
 from etcdpilot.releases.local_binaries import HERE, require_trusted_programs
 
 

@@ -11,18 +11,18 @@ from typing import TYPE_CHECKING
 
 from msgspec import Struct
 
-from etcdpilot.drivers.registry import driver_of
+from etcdpilot.drivers.driver_registry import driver_of
 from etcdpilot.etcd.transport.probe_deadlines import scaled
 from etcdpilot.hosts.cluster_hosts import hosts_of
 from etcdpilot.hosts.scripts.failed_start_scripts import RunScript
-from etcdpilot.kube.interface import CLAIM
+from etcdpilot.kube.api_types import CLAIM
 from etcdpilot.libs.prompts import timeout_after_questions
 from etcdpilot.model.errors import HostFailed
 from etcdpilot.model.member_refs import MemberRef, MemberRole, plain_name, retired
-from etcdpilot.model.reports.kept_copies import CLAIM_PREFIX
 from etcdpilot.model.reports.starts import MemberLocation
-from etcdpilot.model.spec.cluster import ClusterSpec, MemberSpec
-from etcdpilot.model.spec.pods import CLUSTER_LABEL, ClaimState, amount
+from etcdpilot.model.reports.unused_data import CLAIM_PREFIX
+from etcdpilot.model.spec.cluster_spec import ClusterSpec, MemberSpec
+from etcdpilot.model.spec.pod_spec import CLUSTER_LABEL, ClaimState, amount
 from etcdpilot.model.state.installed import InstalledMember
 from etcdpilot.state.records import FORMER_MACHINES, KEPT_DATA, LEFT
 from etcdpilot.workflows.context.machines import machines_in
@@ -157,8 +157,8 @@ async def claim_sites(context: ClusterContext) -> list[CopySite]:
 
 
 def claim_site(context: ClusterContext, claim: Claim) -> CopySite:
-    from etcdpilot.drivers.kubernetes import KubernetesDriver
     from etcdpilot.drivers.pod_claims import ASIDE_ANNOTATION
+    from etcdpilot.drivers.pod_driver import KubernetesDriver
 
     wanted, name = context.wanted, claim.member
     member = wanted.member(name) if name in wanted.names else wanted.members[0]

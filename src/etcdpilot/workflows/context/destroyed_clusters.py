@@ -5,7 +5,7 @@ from contextlib import suppress
 
 from etcdpilot.backups.lineage import Lineage
 from etcdpilot.model.errors import EtcdpilotError
-from etcdpilot.model.spec.cluster import ClusterSpec
+from etcdpilot.model.spec.cluster_spec import ClusterSpec
 from etcdpilot.state.directory import StateFolder
 from etcdpilot.state.store import RecordDirectory, RecordsInMemory
 

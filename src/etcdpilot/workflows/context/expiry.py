@@ -4,8 +4,8 @@ from collections.abc import Sequence
 from copy import replace
 from datetime import UTC, datetime
 
+from etcdpilot.etcd.call_errors import Unavailable
 from etcdpilot.etcd.cluster_connection import ClientConfig, ClusterConnection
-from etcdpilot.etcd.errors import Unavailable
 from etcdpilot.model.advice import Remedy
 from etcdpilot.model.reports.certificate_rows import CertificateReport, is_blocking
 from etcdpilot.model.spec.certificates import Purpose

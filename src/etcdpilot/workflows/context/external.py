@@ -6,13 +6,13 @@ from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 from copy import replace
 
+from etcdpilot.etcd.call_errors import TlsProblem, Unavailable
 from etcdpilot.etcd.cluster_connection import ClientConfig, ClusterConnection, TlsCredentials
 from etcdpilot.etcd.endpoints import Endpoint
-from etcdpilot.etcd.errors import TlsProblem, Unavailable
 from etcdpilot.etcd.transport.tls_files import read_client_files
 from etcdpilot.model.advice import Remedy
 from etcdpilot.model.errors import SpecError
-from etcdpilot.model.spec.cluster import ClientAccess
+from etcdpilot.model.spec.cluster_spec import ClientAccess
 from etcdpilot.model.unreachable import NoAnswer
 from etcdpilot.observing.members.external_endpoints import DiscoveredCluster, find_cluster
 

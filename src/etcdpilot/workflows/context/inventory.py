@@ -10,16 +10,16 @@ from contextlib import AbstractAsyncContextManager, AsyncExitStack, contextmanag
 from dataclasses import dataclass, field
 
 from etcdpilot.backups.plain_snapshot import BackupInput, NoSnapshot
-from etcdpilot.etcd.client import CoreClient
+from etcdpilot.etcd.core_client import CoreClient
 from etcdpilot.libs.snapshot.bbolt import Corrupt
-from etcdpilot.libs.snapshot.values import FaultKind
+from etcdpilot.libs.snapshot.snapshot_values import FaultKind
 from etcdpilot.model.advice import Remedy
 from etcdpilot.model.errors import EtcdpilotError
 from etcdpilot.model.key_counts import KeyCounts
 from etcdpilot.model.knowledge import Known, Unknown
 from etcdpilot.model.next_step import notes_in
 from etcdpilot.model.reports.copies import DataCopy
-from etcdpilot.observing.keys.key_counts import TOO_SLOW, Side, count_differences
+from etcdpilot.observing.keys.prefix_comparison import TOO_SLOW, Side, count_differences
 
 Opener = Callable[[], AbstractAsyncContextManager[BackupInput]]
 

@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING
 
 from etcdpilot.backups.plain_snapshot import BackupInput, private_folder, readable
 from etcdpilot.backups.verification import manifest_beside, snapshot_at
-from etcdpilot.hosts.data_directory.data_files import download
+from etcdpilot.hosts.data_directory.copy_scripts import download
 from etcdpilot.hosts.scripts.failed_start_scripts import RunScript
 from etcdpilot.libs.identifiers import as_hex
 from etcdpilot.libs.snapshot.bbolt import BoltFile, Corrupt
@@ -21,14 +21,14 @@ from etcdpilot.libs.snapshot.mvcc import read_revisions
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import EtcdpilotError, HostFailed, SpecError
 from etcdpilot.model.reports.copies import UNREAD, CopyContent, DataCopy
-from etcdpilot.model.reports.kept_copies import (
+from etcdpilot.model.reports.unused_data import (
     SET_ASIDE,
     KeptPlace,
     is_kept_name,
     kept_name,
     split_name,
 )
-from etcdpilot.observing.starts.kept_copies import (
+from etcdpilot.observing.starts.kept_copy_search import (
     described,
     fetch_kept,
     kept_files,

@@ -20,10 +20,10 @@ from etcdpilot.model.etcd.answers import MemberEntry
 from etcdpilot.model.etcd.versions import Version
 from etcdpilot.model.knowledge import Known
 from etcdpilot.model.reports.starts import DataReport
-from etcdpilot.model.spec.cluster import PLAIN_NAME, ClusterSpec, MemberSpec
+from etcdpilot.model.spec.cluster_spec import PLAIN_NAME, ClusterSpec, MemberSpec
 from etcdpilot.model.state.recorded_state import LastRun
 from etcdpilot.observing.members.member_status import ANSWER_SECONDS, own_status, time_to_answer
-from etcdpilot.observing.recorded_state import former_ids, open_connection
+from etcdpilot.observing.state_reading import former_ids, open_connection
 from etcdpilot.state.directory import LockedState, StateFolder
 from etcdpilot.state.records import IDENTITY, LAST_RUNS, LEFT, MACHINES, Identity
 from etcdpilot.state.restores import begun, unfinished
@@ -112,7 +112,7 @@ async def views_in_data(
 
 async def view_in_data(name: str, cluster_id: str, hosts: ClusterHosts) -> KnownPeers | None:
     """None if its host cannot be reached, or has no data of this cluster."""
-    from etcdpilot.drivers.registry import driver_of
+    from etcdpilot.drivers.driver_registry import driver_of
     from etcdpilot.observing.starts.failed_starts import examine
 
     driver = driver_of(hosts.wanted, name, hosts)

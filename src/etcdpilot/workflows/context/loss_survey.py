@@ -16,7 +16,7 @@ from pathlib import Path
 from etcdpilot.backups.keyring import Keyring
 from etcdpilot.backups.plain_snapshot import BackupInput
 from etcdpilot.backups.verification import snapshot_at
-from etcdpilot.etcd.client import CoreClient
+from etcdpilot.etcd.core_client import CoreClient
 from etcdpilot.model.advice import Command
 from etcdpilot.model.errors import EtcdpilotError
 from etcdpilot.model.knowledge import Unknown
@@ -30,9 +30,9 @@ from etcdpilot.model.losses import (
 )
 from etcdpilot.model.member_refs import plain_name
 from etcdpilot.model.reports.copies import CopyKind, DataCopy
-from etcdpilot.model.reports.kept_copies import kept_name, split_name
 from etcdpilot.model.reports.member_snapshots import ANOTHER_CLUSTER
-from etcdpilot.observing.keys.key_counts import (
+from etcdpilot.model.reports.unused_data import kept_name, split_name
+from etcdpilot.observing.keys.prefix_comparison import (
     QUESTION_SECONDS,
 )
 from etcdpilot.state.directory import StateFolder

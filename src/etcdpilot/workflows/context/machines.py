@@ -10,7 +10,7 @@ from etcdpilot.model.advice import Remedy
 from etcdpilot.model.errors import SpecError
 from etcdpilot.model.json_values import from_json, to_json
 from etcdpilot.model.member_refs import MemberRef, MemberRole, plain_name, retired
-from etcdpilot.model.spec.cluster import ClusterSpec, MemberSpec
+from etcdpilot.model.spec.cluster_spec import ClusterSpec, MemberSpec
 from etcdpilot.model.spec.logins import HostKeys
 from etcdpilot.rendering import first_release
 from etcdpilot.state.directory import LockedState, StateFolder
@@ -84,7 +84,7 @@ def first_options_in(machine: dict[str, Any]) -> dict[str, str]:
 
 def first_options_on_disk(member: MemberSpec) -> dict[str, str]:
     """The options of a local member, if the first release has written its files."""
-    from etcdpilot.model.spec.files import Text  # not for `status`, which has the record
+    from etcdpilot.model.spec.host_files import Text  # not for `status`, which has the record
     from etcdpilot.rendering.guard import guard_path
     from etcdpilot.rendering.local_script import script_path
 

@@ -12,7 +12,7 @@ from etcdpilot.model.advice import Advice, Command, Remedy
 from etcdpilot.model.code_names import LOCAL_FILES_MISSING
 from etcdpilot.model.errors import EtcdpilotError
 from etcdpilot.model.findings import Finding
-from etcdpilot.model.spec.cluster import ClusterSpec
+from etcdpilot.model.spec.cluster_spec import ClusterSpec
 from etcdpilot.model.spec.local_files import LocalFile, local_files
 from etcdpilot.model.units import plural
 from etcdpilot.state.schedules import is_gone

@@ -12,14 +12,14 @@ from etcdpilot.files.permissions import make_private_directory
 from etcdpilot.files.user_files import read_bytes
 from etcdpilot.hosts.cluster_hosts import kube_of
 from etcdpilot.hosts.secret_host import contents_of
-from etcdpilot.kube.interface import SECRET
+from etcdpilot.kube.api_types import SECRET
 from etcdpilot.libs.pem_text import PemError
 from etcdpilot.model.advice import Remedy
 from etcdpilot.model.errors import SpecError
 from etcdpilot.model.inputs import PEM_FILE
-from etcdpilot.model.spec.cluster import ClusterSpec
+from etcdpilot.model.spec.cluster_spec import ClusterSpec
 from etcdpilot.model.spec.issuers import secret_of
-from etcdpilot.model.spec.pods import PodsSpec, secret_name
+from etcdpilot.model.spec.pod_spec import PodsSpec, secret_name
 from etcdpilot.state.directory import StateFolder
 from etcdpilot.state.store import RecordDirectory
 

@@ -15,14 +15,14 @@ from etcdpilot.etcd.cluster_connection import ClientConfig, TlsCredentials
 from etcdpilot.etcd.endpoints import Endpoint
 from etcdpilot.etcd.transport.tls_context import uses_auto_tls
 from etcdpilot.kube import api_factory
-from etcdpilot.kube.client import KubeApi
-from etcdpilot.kube.interface import CLAIM, CONFIG_MAP, KubeFailed, KubeForbidden, KubeObject
+from etcdpilot.kube.api_client import KubeApi
+from etcdpilot.kube.api_types import CLAIM, CONFIG_MAP, KubeFailed, KubeForbidden, KubeObject
 from etcdpilot.kube.objects import failed_readiness, is_seen_terminating, name_of, part
 from etcdpilot.kube.port_forward import through_pods
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import SpecError
 from etcdpilot.model.knowledge import Known
-from etcdpilot.model.reports.pods import PodReport, PodsEvidence
+from etcdpilot.model.reports.pod_conditions import PodReport, PodsEvidence
 from etcdpilot.model.selection import PodsAsked
 from etcdpilot.model.sentences import listed
 from etcdpilot.model.spec.pod_manager import InPods, Kubectl, MemberVolume

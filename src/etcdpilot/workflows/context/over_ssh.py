@@ -24,7 +24,7 @@ from etcdpilot.model.advice import Remedy
 from etcdpilot.model.errors import HostFailed, SpecError
 from etcdpilot.model.reports.progress import route_listener
 from etcdpilot.model.selection import HostsAsked
-from etcdpilot.model.spec.cluster import HostKeys
+from etcdpilot.model.spec.cluster_spec import HostKeys
 from etcdpilot.model.state.installed import InstalledMember
 from etcdpilot.observing.installed.finder import (
     EmptySearch,
@@ -61,7 +61,7 @@ CLOSING_SECONDS = 2.0
 # Imported while the hosts answer, which takes about as long.
 NEEDED_NEXT = (
     "etcdpilot.pki.certificate_parser",
-    "etcdpilot.etcd.client",
+    "etcdpilot.etcd.core_client",
     "etcdpilot.observing.members.member_evidence",
 )
 

@@ -10,7 +10,7 @@ from collections.abc import Iterator, Sequence
 from etcdpilot.drivers.pod_objects import MemberObjects
 from etcdpilot.hosts.cluster_hosts import kube_of
 from etcdpilot.libs.pem import certificate_blocks
-from etcdpilot.model.spec.cluster import ClusterSpec
+from etcdpilot.model.spec.cluster_spec import ClusterSpec
 from etcdpilot.model.spec.issuers import GivenFiles
 from etcdpilot.observing.clock import SystemClock
 from etcdpilot.pki.certificate_parser import chain, read_certificate

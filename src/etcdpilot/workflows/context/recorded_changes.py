@@ -2,7 +2,7 @@
 
 from pathlib import Path
 
-from etcdpilot.backups.interface import SnapshotStore
+from etcdpilot.backups.store_interface import SnapshotStore
 from etcdpilot.backups.stream.chains import Chains
 from etcdpilot.backups.stream.segments import SegmentKeys
 from etcdpilot.state.directory import StateFolder

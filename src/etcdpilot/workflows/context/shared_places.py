@@ -11,8 +11,8 @@ from etcdpilot.backups.object_store import ObjectStore
 from etcdpilot.backups.store_urls import open_store
 from etcdpilot.libs.envelope.age_keys import AgeIdentity
 from etcdpilot.model.sentences import clean
-from etcdpilot.model.spec.backups import StoreSpec
-from etcdpilot.model.spec.cluster import ClusterSpec
+from etcdpilot.model.spec.backup_settings import StoreSpec
+from etcdpilot.model.spec.cluster_spec import ClusterSpec
 from etcdpilot.model.spec.issuers import IMPORTED
 from etcdpilot.model.spec.shared_state_settings import KEYS_VARIABLE
 from etcdpilot.state.records import CLIENT_CA, IDENTITY, OPERATOR, PASSWORDS

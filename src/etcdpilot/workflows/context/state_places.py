@@ -7,7 +7,7 @@ from pathlib import Path
 from etcdpilot.model.advice import Command, Remedy, mention
 from etcdpilot.model.errors import SpecError
 from etcdpilot.model.spec.abilities import LockPlace
-from etcdpilot.model.spec.cluster import ClusterSpec
+from etcdpilot.model.spec.cluster_spec import ClusterSpec
 from etcdpilot.model.spec.issuers import IMPORTED
 from etcdpilot.state.directory import StateFolder
 from etcdpilot.state.records import CLIENT_CA, IDENTITY, OPERATOR
@@ -46,7 +46,7 @@ def require_never_shared(wanted: ClusterSpec, root: Path) -> None:
 
 def keep_in_secret(wanted: ClusterSpec, root: Path) -> None:
     from etcdpilot.hosts.cluster_hosts import kube_of
-    from etcdpilot.kube.interface import LEASE, SECRET
+    from etcdpilot.kube.api_types import LEASE, SECRET
     from etcdpilot.rendering.pods import labels_of, pods_of
     from etcdpilot.state.lease import ClusterLease
     from etcdpilot.state.named_object import NamedObject

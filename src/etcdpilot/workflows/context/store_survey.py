@@ -8,18 +8,18 @@ from dataclasses import dataclass, field
 from pathlib import Path
 
 from etcdpilot.backups.catalogue import list_backups
-from etcdpilot.backups.interface import NotThere, SnapshotStore, StorePair, files_in
 from etcdpilot.backups.keyring import Keyring, key_text
+from etcdpilot.backups.store_interface import NotThere, SnapshotStore, StorePair, files_in
 from etcdpilot.backups.stream.chains import Chains
 from etcdpilot.backups.stream.recorded_moments import NewestData
 from etcdpilot.backups.stream.segments import SegmentKeys
 from etcdpilot.etcd.transport.probe_deadlines import scaled
-from etcdpilot.libs.snapshot.values import Manifest
+from etcdpilot.libs.snapshot.snapshot_values import Manifest
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import EtcdpilotError, SpecError
 from etcdpilot.model.reports.member_snapshots import MemberSnapshot
-from etcdpilot.model.spec.backups import BackupSpec, StoreSpec
-from etcdpilot.model.spec.cluster import ClusterSpec
+from etcdpilot.model.spec.backup_settings import BackupSpec, StoreSpec
+from etcdpilot.model.spec.cluster_spec import ClusterSpec
 from etcdpilot.model.spec.shared_state_settings import KEYS_VARIABLE
 from etcdpilot.state.directory import StateFolder
 from etcdpilot.state.sealed_copy import needs_passphrase
@@ -27,7 +27,7 @@ from etcdpilot.state.store_patience import store_deadline
 from etcdpilot.workflows.context.backup_stores import LOCAL_STORE, open_with_login, store_of
 from etcdpilot.workflows.context.cluster_context import ClusterContext
 from etcdpilot.workflows.context.destroyed_clusters import destroyed_lineages
-from etcdpilot.workflows.context.member_snapshots import own_places
+from etcdpilot.workflows.context.member_snapshot_search import own_places
 
 GLANCE_SECONDS = 4.0  # for advice, which does not wait for a busy store
 PATIENT_SECONDS = 20.0

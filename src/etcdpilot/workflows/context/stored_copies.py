@@ -12,16 +12,16 @@ from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING
 
-from etcdpilot.backups.interface import StorePair
 from etcdpilot.backups.plain_snapshot import BackupInput, private_folder, readable
+from etcdpilot.backups.store_interface import StorePair
 from etcdpilot.backups.stream.point_in_time import rebuilt
 from etcdpilot.backups.stream.recorded_moments import NotRecorded, locate
 from etcdpilot.backups.verification import backups, manifest_beside, snapshot_at, snapshot_named
-from etcdpilot.hosts.data_directory.data_files import SNAPSHOTS, download, listed_files
+from etcdpilot.hosts.data_directory.copy_scripts import SNAPSHOTS, download, listed_files
 from etcdpilot.hosts.scripts.failed_start_scripts import RunScript
 from etcdpilot.libs.identifiers import as_hex
 from etcdpilot.libs.snapshot.bbolt import BoltFile
-from etcdpilot.libs.snapshot.values import Manifest
+from etcdpilot.libs.snapshot.snapshot_values import Manifest
 from etcdpilot.model.moments import PastMoment
 from etcdpilot.model.reports.copies import CopyContent, CopyKind, CopyStorage, DataCopy
 from etcdpilot.model.reports.starts import ListedFile
@@ -31,7 +31,7 @@ from etcdpilot.state.records import FORMER, RECORDING
 from etcdpilot.state.store_patience import store_deadline
 from etcdpilot.workflows.context.backup_stores import keyring_of, store_of
 from etcdpilot.workflows.context.inventory import Inventory, Opener
-from etcdpilot.workflows.context.member_snapshots import add_member_snapshots, own_places
+from etcdpilot.workflows.context.member_snapshot_search import add_member_snapshots, own_places
 from etcdpilot.workflows.context.recorded_changes import chains_in
 
 if TYPE_CHECKING:

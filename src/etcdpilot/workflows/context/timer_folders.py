@@ -2,8 +2,8 @@
 
 from pathlib import Path
 
-from etcdpilot.model.spec.backups import StoreSpec
-from etcdpilot.model.spec.cluster import ClusterSpec
+from etcdpilot.model.spec.backup_settings import StoreSpec
+from etcdpilot.model.spec.cluster_spec import ClusterSpec
 from etcdpilot.state.directory import StateFolder
 from etcdpilot.state.issued_certificates import issued_clients
 from etcdpilot.state.schedules import InstalledJob, JobKind, is_gone

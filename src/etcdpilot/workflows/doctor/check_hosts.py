@@ -16,7 +16,7 @@ from etcdpilot.files.environment import child_environment
 from etcdpilot.hosts.setup import measurements
 from etcdpilot.model.reports.hardware import Load
 from etcdpilot.model.reports.host_checks import HERE, HostCheck, HostConditions, HostReport, Link
-from etcdpilot.model.spec.cluster import MemberSpec
+from etcdpilot.model.spec.cluster_spec import MemberSpec
 from etcdpilot.model.state.restore_record import DEFAULT_QUOTA
 from etcdpilot.observing.dns_lookups import host_of
 from etcdpilot.observing.new_hosts import read_conditions

@@ -18,7 +18,7 @@ from etcdpilot.model.code_names import REFUSED_PASSWORD
 from etcdpilot.model.findings import Finding, HealthQuestion, Severity
 from etcdpilot.model.knowledge import Known
 from etcdpilot.model.reports.evidence import ClusterEvidence
-from etcdpilot.model.spec.cluster import ClusterSpec
+from etcdpilot.model.spec.cluster_spec import ClusterSpec
 from etcdpilot.model.spec.users import UserSpec
 from etcdpilot.model.state.client_addresses import place
 from etcdpilot.observing.members.etcd_users import is_refused

@@ -13,12 +13,12 @@ from etcdpilot.model.reports.evidence import (
     EditedStart,
     MemberEvidence,
 )
-from etcdpilot.model.spec.cluster import Roster
+from etcdpilot.model.spec.cluster_spec import Roster
 from etcdpilot.model.spec.users import AuthObservation
 from etcdpilot.model.state.auth_differences import AuthDifferences, auth_differences
 from etcdpilot.model.state.installed import FileRole, StartFile
 from etcdpilot.model.state.observation import EtcdObservation, Observation
-from etcdpilot.model.state.operations import OperationKind
+from etcdpilot.model.state.unfinished_operations import OperationKind
 from etcdpilot.observing.members.etcd_users import ask_whether_enabled, with_other_passwords
 from etcdpilot.observing.members.signs import first_inquiry, membership
 from etcdpilot.observing.members.silent_members import without_waiting_again
@@ -38,7 +38,7 @@ from etcdpilot.state.journal import unfinished_step
 from etcdpilot.state.restores import last_restore
 from etcdpilot.state.runs import runs, stopped_by_down
 from etcdpilot.workflows.change.lost_hosts import notice_returns
-from etcdpilot.workflows.change.open_operations import binding_operations
+from etcdpilot.workflows.change.operation_guard import binding_operations
 from etcdpilot.workflows.change.planning_input import with_doubtful_data, with_users_observed
 from etcdpilot.workflows.change.revocation_records import with_whole_list
 from etcdpilot.workflows.context.cluster_context import ClusterContext

@@ -9,7 +9,7 @@ from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import Refused, SpecError
 from etcdpilot.model.findings import Finding
 from etcdpilot.model.reports.dns_answers import NamesObservation
-from etcdpilot.model.spec.cluster import ClusterSpec, Dns
+from etcdpilot.model.spec.cluster_spec import ClusterSpec, Dns
 from etcdpilot.observing.dns_lookups import look_at_names
 from etcdpilot.planning.checks.dns_checks import name_findings, peers_in_dns
 from etcdpilot.workflows.change import planning_input

@@ -8,12 +8,12 @@ from __future__ import annotations
 __lazy_modules__ = [
     "etcdpilot.drivers.pod_claims",
     "etcdpilot.drivers.pod_services",
-    "etcdpilot.drivers.registry",
+    "etcdpilot.drivers.driver_registry",
     "etcdpilot.hosts.processes",
-    "etcdpilot.kube.interface",
-    "etcdpilot.model.spec.pods",
+    "etcdpilot.kube.api_types",
+    "etcdpilot.model.spec.pod_spec",
     "etcdpilot.rendering.pods",
-    "etcdpilot.workflows.change.failed_starts",
+    "etcdpilot.workflows.change.member_locations",
 ]
 
 import asyncio
@@ -22,22 +22,22 @@ from copy import replace
 from typing import TYPE_CHECKING
 
 from etcdpilot.diagnosing.cluster_state import members_of, nothing_listens, quorum_of
+from etcdpilot.drivers.driver_registry import driver_of
 from etcdpilot.drivers.pod_claims import Claim
 from etcdpilot.drivers.pod_services import SharedObjects
-from etcdpilot.drivers.registry import driver_of
 from etcdpilot.hosts.cluster_hosts import kube_of
 from etcdpilot.hosts.processes import any_has_deleted_data
-from etcdpilot.kube.interface import CLAIM, KubeFailed
+from etcdpilot.kube.api_types import CLAIM, KubeFailed
 from etcdpilot.model.errors import EtcdpilotError
 from etcdpilot.model.knowledge import Known
 from etcdpilot.model.reports.evidence import (
     ClusterEvidence,
 )
-from etcdpilot.model.spec.pods import CLUSTER_LABEL, DATA_LABEL, ClaimState
+from etcdpilot.model.spec.pod_spec import CLUSTER_LABEL, DATA_LABEL, ClaimState
 from etcdpilot.rendering.pods import pods_of
 from etcdpilot.state.journal import unfinished_step
 from etcdpilot.state.records import DETACHED, OLDER_DATA
-from etcdpilot.workflows.change.failed_starts import locate_member, look_for_signs
+from etcdpilot.workflows.change.member_locations import locate_member, look_for_signs
 from etcdpilot.workflows.change.returned_members import HOST_SECONDS
 from etcdpilot.workflows.doctor.record_probes import is_being_replaced
 

@@ -125,7 +125,7 @@ def were_checked_recently(context: ClusterContext, now: datetime) -> bool:
 
     That saves the logins to the hosts of the consumers.
     """
-    from etcdpilot.model.reports.maintenance import Outcome, Task
+    from etcdpilot.model.reports.upkeep_tasks import Outcome, Task
     from etcdpilot.state.upkeep_notes import TASKS
 
     last = context.state.read(TASKS).of(Task.CERTIFICATES)

@@ -16,8 +16,8 @@ from etcdpilot.model.state.installed import InstalledMember
 from etcdpilot.model.state.observation import ReturnedMember
 from etcdpilot.model.state.rebuild_record import RebuildRecord, has_joined_as, rebuild_record_of
 from etcdpilot.observing.members.member_status import former_cluster_at
-from etcdpilot.workflows.change.failed_starts import locate_member
 from etcdpilot.workflows.change.member_copies import is_in_old_data
+from etcdpilot.workflows.change.member_locations import locate_member
 from etcdpilot.workflows.context.external import open_endpoints
 from etcdpilot.workflows.doctor.look import Look
 

@@ -6,7 +6,7 @@ a fault.
 
 from __future__ import annotations
 
-__lazy_modules__ = ["etcdpilot.hosts.data_directory.disk_room", "etcdpilot.workflows.change.room"]
+__lazy_modules__ = ["etcdpilot.hosts.data_directory.disk_usage", "etcdpilot.workflows.change.room"]
 
 import asyncio
 from contextlib import suppress
@@ -18,23 +18,23 @@ from etcdpilot.diagnosing.faults.start_faults import has_run_less, member_for
 from etcdpilot.diagnosing.members.host_rules import short_of_space
 from etcdpilot.diagnosing.members.peer_rules import may_be_reconnecting
 from etcdpilot.diagnosing.thresholds import JUST_STARTED, MANY_RESTARTS
-from etcdpilot.hosts.data_directory.disk_room import disk_use
+from etcdpilot.hosts.data_directory.disk_usage import disk_use
 from etcdpilot.model.errors import HostFailed
 from etcdpilot.model.knowledge import Known, Unknown
 from etcdpilot.model.reports.evidence import ClusterEvidence
 from etcdpilot.model.reports.starts import Probe, StartEvidence
 from etcdpilot.model.spec.embedded_etcd import Embedded
 from etcdpilot.model.state.installed import LogSource
-from etcdpilot.model.state.operations import OperationKind
-from etcdpilot.workflows.change.failed_starts import look_for_signs
+from etcdpilot.model.state.unfinished_operations import OperationKind
 from etcdpilot.workflows.change.member_copies import is_in_doubt, with_copies
+from etcdpilot.workflows.change.member_locations import look_for_signs
 from etcdpilot.workflows.change.room import MeasuredMember, fillers_of
 from etcdpilot.workflows.doctor.look import Look
 from etcdpilot.workflows.doctor.past_data_probes import note_detached
 from etcdpilot.workflows.doctor.reached_members import ReachedMember, reached_members
 
 if TYPE_CHECKING:
-    from etcdpilot.drivers.interface import Driver
+    from etcdpilot.drivers.driver_interface import Driver
     from etcdpilot.model.reports.disk_room import DiskFillers
 
 SEARCH_SECONDS = 20.0

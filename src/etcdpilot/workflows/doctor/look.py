@@ -24,7 +24,7 @@ if TYPE_CHECKING:
     from etcdpilot.model.etcd.comparison import Effort
     from etcdpilot.model.plans.plans import PlanningInput
     from etcdpilot.model.reports.diagnosis import Diagnosis
-    from etcdpilot.model.spec.files import FileSpec
+    from etcdpilot.model.spec.host_files import FileSpec
     from etcdpilot.observing.members.signs import Hosts
     from etcdpilot.workflows.context.cluster_context import ClusterContext
 

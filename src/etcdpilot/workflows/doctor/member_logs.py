@@ -8,8 +8,8 @@ from contextlib import suppress
 from datetime import datetime
 from typing import TYPE_CHECKING
 
+from etcdpilot.drivers.driver_registry import driver_of
 from etcdpilot.drivers.log_readers import LogReader
-from etcdpilot.drivers.registry import driver_of
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import SpecError
 from etcdpilot.model.reports.logs import LogLine, MemberLog

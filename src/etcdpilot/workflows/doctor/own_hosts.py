@@ -22,14 +22,13 @@ from etcdpilot.model.reports.evidence import (
     ClusterEvidence,
     HostEvidence,
 )
-from etcdpilot.model.spec.cluster import ClusterSpec, MemberSpec
+from etcdpilot.model.spec.cluster_spec import ClusterSpec, MemberSpec
 from etcdpilot.model.state.observation import HostObservation, ReturnedMember
 from etcdpilot.model.state.recorded_state import RecordedState
 from etcdpilot.observing.certificates.member_hosts import look_at_hosts
 from etcdpilot.observing.installed.local_consumers import with_consumers
 from etcdpilot.observing.members.signs import Hosts
 from etcdpilot.observing.pods.pod_reports import look_at_pods
-from etcdpilot.observing.recorded_state import remember
 from etcdpilot.observing.starts.logged_causes import (
     Outlook,
     etcds_own,
@@ -37,8 +36,9 @@ from etcdpilot.observing.starts.logged_causes import (
     for_member,
     words_of,
 )
+from etcdpilot.observing.state_reading import remember
 from etcdpilot.platforms.member_files import all_files
-from etcdpilot.platforms.registry import platform_of
+from etcdpilot.platforms.platform_registry import platform_of
 from etcdpilot.rendering.certificate_files import with_lists_to_read
 from etcdpilot.rendering.schedule import kept_schedules
 from etcdpilot.workflows.change.kubeadm_config import look_for_findings

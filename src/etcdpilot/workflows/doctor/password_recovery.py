@@ -11,11 +11,11 @@ from etcdpilot.model.reports.evidence import ClusterEvidence
 from etcdpilot.model.spec.users import ROOT
 from etcdpilot.model.steps.user_steps import SetRootPassword
 from etcdpilot.observing.members.etcd_users import ask_whether_enabled, is_refused_as_root
-from etcdpilot.observing.recorded_state import remember
+from etcdpilot.observing.state_reading import remember
 from etcdpilot.planning.commands.root_password_plan import ANYWAY, root_password_plan
 from etcdpilot.state.directory import StateFolder
 from etcdpilot.state.user_passwords import password_record
-from etcdpilot.workflows.change.interface import Change, ChangeOutcome, Goal
+from etcdpilot.workflows.change.change_interface import Change, ChangeOutcome, Goal
 from etcdpilot.workflows.change.planning_input import look
 from etcdpilot.workflows.context.cluster import Cluster
 from etcdpilot.workflows.context.cluster_context import ClusterContext

@@ -22,7 +22,7 @@ from etcdpilot.model.errors import EtcdpilotError, HostFailed
 from etcdpilot.model.knowledge import Known
 from etcdpilot.model.reports.evidence import ClusterEvidence
 from etcdpilot.model.reports.past_data_signs import DataStart, PastData
-from etcdpilot.model.spec.backups import BackupComparison
+from etcdpilot.model.spec.backup_settings import BackupComparison
 from etcdpilot.model.state.installed import InstalledMember
 from etcdpilot.state.directory import StateFolder
 from etcdpilot.state.journal import entries
@@ -149,7 +149,7 @@ async def read_data_start(member: ReachedMember, *, needs_age: bool = False) -> 
             has_doubt = bool(report["beside"] or unused) and not is_intended
             if start.is_closed or not (needs_age or has_doubt):
                 return start
-            from etcdpilot.observing.starts.kept_copies import layout_at, with_older_data
+            from etcdpilot.observing.starts.kept_copy_search import layout_at, with_older_data
 
             layout = await layout_at(run, place, others)
             start = await with_older_data(start, run, layout, unused, project)

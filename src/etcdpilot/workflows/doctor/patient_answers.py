@@ -14,7 +14,7 @@ from etcdpilot.model.knowledge import Known, Unknown
 from etcdpilot.model.reports.evidence import (
     ClusterEvidence,
 )
-from etcdpilot.model.spec.cluster import Roster
+from etcdpilot.model.spec.cluster_spec import Roster
 from etcdpilot.model.state.observation import EtcdObservation
 from etcdpilot.model.state.recorded_state import RecordedState
 from etcdpilot.model.unreachable import NoAnswer
@@ -26,7 +26,7 @@ from etcdpilot.observing.members.client_path_probes import (
 from etcdpilot.observing.members.external_endpoints import require_permission
 from etcdpilot.observing.members.member_evidence import look_at_members
 from etcdpilot.observing.members.signs import known_members, with_own_signs, with_reported_signs
-from etcdpilot.observing.recorded_state import remember_identity
+from etcdpilot.observing.state_reading import remember_identity
 from etcdpilot.workflows.doctor.quick_probes import with_answers
 
 if TYPE_CHECKING:

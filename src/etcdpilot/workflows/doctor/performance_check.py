@@ -12,8 +12,8 @@ from contextlib import suppress
 from dataclasses import dataclass, field
 
 from etcdpilot.etcd.api.watch import Watcher
-from etcdpilot.etcd.client import CoreClient
-from etcdpilot.etcd.errors import Denied, EtcdError
+from etcdpilot.etcd.call_errors import Denied, EtcdError
+from etcdpilot.etcd.core_client import CoreClient
 from etcdpilot.model.advice import Command
 from etcdpilot.model.errors import Refused
 from etcdpilot.model.etcd.answers import WatchEvent

@@ -33,7 +33,7 @@ from etcdpilot.observing.probes.http_pages import (
     options_at,
     options_in,
 )
-from etcdpilot.workflows.change.answers import brief_answers
+from etcdpilot.workflows.change.first_answers import brief_answers
 from etcdpilot.workflows.change.returned_members import HOST_SECONDS
 
 if TYPE_CHECKING:

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-__lazy_modules__ = ["etcdpilot.drivers.registry"]
+__lazy_modules__ = ["etcdpilot.drivers.driver_registry"]
 
 from typing import TYPE_CHECKING
 
@@ -10,16 +10,16 @@ from msgspec import Struct
 
 from etcdpilot.diagnosing.cluster_state import standing
 from etcdpilot.diagnosing.faults.start_faults import member_for
+from etcdpilot.drivers.driver_registry import driver_of
 from etcdpilot.drivers.log_readers import ContainerLog, HostLog, LogReader
-from etcdpilot.drivers.registry import driver_of
 from etcdpilot.model.knowledge import Known
 from etcdpilot.model.reports.evidence import ClusterEvidence
 from etcdpilot.model.reports.starts import MemberLocation
 from etcdpilot.model.state.installed import InstalledMember
-from etcdpilot.workflows.change.failed_starts import locate_member
+from etcdpilot.workflows.change.member_locations import locate_member
 
 if TYPE_CHECKING:
-    from etcdpilot.drivers.interface import Driver
+    from etcdpilot.drivers.driver_interface import Driver
     from etcdpilot.hosts.scripts.failed_start_scripts import RunScript
     from etcdpilot.model.state.observation import HostObservation
     from etcdpilot.workflows.context.cluster_context import ClusterContext

@@ -21,15 +21,15 @@ from etcdpilot.model.knowledge import Known
 from etcdpilot.model.reports.depth import Depth
 from etcdpilot.model.reports.evidence import ClusterEvidence
 from etcdpilot.model.reports.past_data_signs import PastData
-from etcdpilot.model.state.operations import OperationKind
 from etcdpilot.model.state.rotation import Rotation
+from etcdpilot.model.state.unfinished_operations import OperationKind
 from etcdpilot.observing.members.own_backups import compare_with_backups
 from etcdpilot.planning.commands.open_operations import refusal_by
 from etcdpilot.state.directory import StateFolder
 from etcdpilot.state.last_backup import marks_of
 from etcdpilot.state.records import IMPORTING
 from etcdpilot.state.restores import begun
-from etcdpilot.workflows.change.answers import with_records
+from etcdpilot.workflows.change.first_answers import with_records
 from etcdpilot.workflows.change.other_identity import outdated_identity
 from etcdpilot.workflows.change.outdated_copies import HINT_SECONDS, find_outdatedness
 

@@ -15,7 +15,7 @@ from etcdpilot.model.state.locks import RunningChange
 from etcdpilot.state.runs import runs
 
 if TYPE_CHECKING:
-    from etcdpilot.model.plans.runs import RecordedRun
+    from etcdpilot.model.plans.run_records import RecordedRun
     from etcdpilot.state.directory import StateFolder
 
 RENEWED_SECONDS = 6  # a command renews its lease every two

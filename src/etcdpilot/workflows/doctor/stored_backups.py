@@ -9,10 +9,10 @@ from __future__ import annotations
 
 __lazy_modules__ = [
     "etcdpilot.backups.catalogue",
-    "etcdpilot.backups.interface",
+    "etcdpilot.backups.store_interface",
     "etcdpilot.backups.stored_hash",
     "etcdpilot.workflows.context.backup_stores",
-    "etcdpilot.workflows.context.member_snapshots",
+    "etcdpilot.workflows.context.member_snapshot_search",
 ]
 
 from contextlib import suppress
@@ -22,7 +22,7 @@ from typing import TYPE_CHECKING
 from urllib.parse import unquote
 
 from etcdpilot.backups.catalogue import stem_of
-from etcdpilot.backups.interface import NotThere
+from etcdpilot.backups.store_interface import NotThere
 from etcdpilot.backups.stored_hash import (
     BackupFile,
     StoredBackup,
@@ -36,17 +36,17 @@ from etcdpilot.etcd.transport.probe_deadlines import scaled
 from etcdpilot.libs.identifiers import as_hex
 from etcdpilot.model.errors import EtcdpilotError, HostFailed
 from etcdpilot.model.etcd.space import MIB
-from etcdpilot.model.reports.backups import Backups, HashCheck, HashResult
 from etcdpilot.model.reports.evidence import ClusterEvidence
+from etcdpilot.model.reports.known_backups import Backups, HashCheck, HashResult
 from etcdpilot.model.reports.member_snapshots import Checksum, MemberSnapshots, SnapshotFolder
-from etcdpilot.model.spec.backups import LastBackup
+from etcdpilot.model.spec.backup_settings import LastBackup
 from etcdpilot.model.units import size
 from etcdpilot.state.directory import StateFolder
 from etcdpilot.state.records import HASHED_BACKUP
 from etcdpilot.state.store_patience import store_deadline
 from etcdpilot.workflows.context.backup_stores import missing_directories, single_store
 from etcdpilot.workflows.context.dry_run import IS_DRY_RUN
-from etcdpilot.workflows.context.member_snapshots import (
+from etcdpilot.workflows.context.member_snapshot_search import (
     SnapshotPlaces,
     installed_places,
     own_places,

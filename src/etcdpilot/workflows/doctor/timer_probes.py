@@ -29,8 +29,8 @@ from etcdpilot.model.code_names import (
 from etcdpilot.model.errors import EtcdpilotError, SpecError
 from etcdpilot.model.findings import Finding, Severity
 from etcdpilot.model.sentences import listed
-from etcdpilot.model.spec.backups import interval_of
-from etcdpilot.model.spec.cluster import ClusterSpec
+from etcdpilot.model.spec.backup_settings import interval_of
+from etcdpilot.model.spec.cluster_spec import ClusterSpec
 from etcdpilot.model.units import roughly
 from etcdpilot.state.directory import StateFolder
 from etcdpilot.state.records import LAST_BACKUP, REHEARSAL, SCHEDULES, TIMER_RUNS, TimerRuns

@@ -15,9 +15,9 @@ from etcdpilot.model.findings import Finding
 from etcdpilot.model.knowledge import Known
 from etcdpilot.model.next_step import ManualTask
 from etcdpilot.model.reports.diagnosis import Diagnosis
-from etcdpilot.model.spec.cluster import ClusterSpec
+from etcdpilot.model.spec.cluster_spec import ClusterSpec
 from etcdpilot.observing.certificates.member_hosts import look_at_hosts
-from etcdpilot.observing.recorded_state import credentials, open_connection
+from etcdpilot.observing.state_reading import credentials, open_connection
 from etcdpilot.state.directory import StateFolder
 from etcdpilot.state.shared_problems import StateFault, StateProblem
 from etcdpilot.workflows.change.returned_members import HOST_SECONDS

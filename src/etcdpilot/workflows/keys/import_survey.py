@@ -8,7 +8,7 @@ from operator import attrgetter
 
 from etcdpilot.backups.export_lines import Line, Pair
 from etcdpilot.backups.replaced_keys import ReplacedKeysWriter
-from etcdpilot.etcd.errors import Denied
+from etcdpilot.etcd.call_errors import Denied
 from etcdpilot.libs.key_value import KeyValue
 from etcdpilot.model.etcd.answers import Header
 from etcdpilot.workflows.keys.writes import AT_ONCE, MOST_OPERATIONS, KeyImport

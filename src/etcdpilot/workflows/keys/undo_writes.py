@@ -15,12 +15,12 @@ from operator import itemgetter
 from msgspec import Struct
 
 from etcdpilot.etcd.api.txn import Aspect, Delete, Get, If, Put, Txn
-from etcdpilot.etcd.client import CoreClient
-from etcdpilot.etcd.errors import NotFound, Rejected, UnknownOutcome
+from etcdpilot.etcd.call_errors import NotFound, Rejected, UnknownOutcome
+from etcdpilot.etcd.core_client import CoreClient
 from etcdpilot.etcd.keys import END_OF_KEYS
 from etcdpilot.hosts.concurrency import cancel_all
 from etcdpilot.libs.key_value import KeyValue
-from etcdpilot.libs.snapshot.records import key_of
+from etcdpilot.libs.snapshot.key_records import key_of
 from etcdpilot.libs.sorted_pages import unequal
 from etcdpilot.libs.spooled_list import SpooledList
 from etcdpilot.model.errors import ClusterFailed

@@ -6,8 +6,8 @@ from dataclasses import dataclass, field
 
 from etcdpilot.backups.export_lines import Head, LeaseLine, Line, Pair
 from etcdpilot.etcd.api.txn import Aspect, Get, If, Put
-from etcdpilot.etcd.client import CoreClient
-from etcdpilot.etcd.errors import EtcdError, NotFound, Rejected, UnknownOutcome
+from etcdpilot.etcd.call_errors import EtcdError, NotFound, Rejected, UnknownOutcome
+from etcdpilot.etcd.core_client import CoreClient
 from etcdpilot.hosts.concurrency import cancel_all
 from etcdpilot.libs.key_value import KeyValue
 from etcdpilot.model.errors import Refused

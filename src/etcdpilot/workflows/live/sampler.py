@@ -11,8 +11,8 @@ from typing import TYPE_CHECKING
 
 from msgspec import Struct
 
+from etcdpilot.etcd.call_errors import Denied
 from etcdpilot.etcd.cluster_connection import ClusterConnection
-from etcdpilot.etcd.errors import Denied
 from etcdpilot.etcd.transport.probe_deadlines import scaled
 from etcdpilot.libs.snapshot.sizes import group_of
 from etcdpilot.model.errors import ClusterFailed
@@ -22,10 +22,10 @@ from etcdpilot.model.reports.evidence import MemberMetrics
 from etcdpilot.model.reports.status import Status
 from etcdpilot.observing.members.member_status import cause_of, outcome, own_status, read_a_key
 from etcdpilot.observing.probes.http_pages import context_of, page, read_metrics, read_page
-from etcdpilot.workflows.change.answers import status_of_cluster
+from etcdpilot.workflows.change.first_answers import status_of_cluster
 
 if TYPE_CHECKING:
-    from etcdpilot.etcd.client import CoreClient
+    from etcdpilot.etcd.core_client import CoreClient
     from etcdpilot.workflows.context.cluster_context import ClusterContext
 
 ANSWER_SECONDS = 1.5

@@ -28,7 +28,7 @@ from etcdpilot.model.etcd.releases import fits_data, newest_of
 from etcdpilot.model.etcd.versions import PATTERN, Version
 from etcdpilot.model.knowledge import Known
 from etcdpilot.model.sentences import clean, listed, quoted
-from etcdpilot.model.spec.cluster import USUAL_NAME, HostKeys
+from etcdpilot.model.spec.cluster_spec import USUAL_NAME, HostKeys
 from etcdpilot.model.spec.consumers import DEFAULTS, Program
 from etcdpilot.model.spec.logins import HostArgument
 from etcdpilot.model.spec.users import ROOT

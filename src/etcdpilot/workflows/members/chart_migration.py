@@ -17,7 +17,7 @@ from etcdpilot.etcd.cluster_connection import ClientConfig, TlsCredentials
 from etcdpilot.files.user_files import read_pem
 from etcdpilot.hosts.cluster_hosts import kube_of
 from etcdpilot.kube import api_factory
-from etcdpilot.kube.interface import KubeForbidden, KubeObject
+from etcdpilot.kube.api_types import KubeForbidden, KubeObject
 from etcdpilot.kube.objects import name_of, part
 from etcdpilot.model.addresses import is_own_machine
 from etcdpilot.model.advice import Command, Remedy
@@ -28,27 +28,27 @@ from etcdpilot.model.etcd.versions import Version
 from etcdpilot.model.plans.plans import Plan
 from etcdpilot.model.selection import PodsAsked
 from etcdpilot.model.sentences import listed
-from etcdpilot.model.spec.cluster import ClusterSpec, Roster, RosterEntry
+from etcdpilot.model.spec.cluster_spec import ClusterSpec, Roster, RosterEntry
 from etcdpilot.model.spec.issuers import secret_of
 from etcdpilot.model.spec.pod_manager import InPods
-from etcdpilot.model.spec.pods import peer_service
+from etcdpilot.model.spec.pod_spec import peer_service
 from etcdpilot.model.spec.users import ROOT
 from etcdpilot.model.state.old_chart import OLD, UPGRADE_HOOK
-from etcdpilot.model.state.operations import OpenOperation, OperationKind
+from etcdpilot.model.state.unfinished_operations import OpenOperation, OperationKind
 from etcdpilot.observing.pods.old_charts import look_at_chart, read_stateful_set, token_of
 from etcdpilot.observing.pods.pod_access import TRUE, authority_of, dns_name, endpoints_in, pem_at
 from etcdpilot.observing.pods.pod_settings import PodSettings
 from etcdpilot.pki.certificate_parser import chain, read_certificate, read_certificates
 from etcdpilot.pki.usage_checks import covers
-from etcdpilot.planning.checks.old_chart import in_chart
-from etcdpilot.planning.commands.chart_migration import move_in_plan
+from etcdpilot.planning.checks.old_chart_checks import in_chart
+from etcdpilot.planning.commands.chart_migration_plan import move_in_plan
 from etcdpilot.rendering.pods import pods_of
 from etcdpilot.state.adoptions import given_password
 from etcdpilot.state.directory import StateFolder
 from etcdpilot.state.records import IDENTITY, MACHINES, OPERATIONS, ROOT_PASSWORDS, Identity
 from etcdpilot.state.user_passwords import password_record
 from etcdpilot.workflows.change import operations
-from etcdpilot.workflows.change.interface import Change, ChangeOutcome, CurrentFile, Goal
+from etcdpilot.workflows.change.change_interface import Change, ChangeOutcome, CurrentFile, Goal
 from etcdpilot.workflows.change.planning_input import look_at_whole_cluster
 from etcdpilot.workflows.change.purposes import every_edit
 from etcdpilot.workflows.context.adopted_state import assume_member
@@ -152,7 +152,7 @@ def members_by_pod(pods: FoundPods, roster: Roster, asked: PodsAsked) -> dict[st
 
 async def describe(asked: PodsAsked, name: str, image: str) -> str:
     """The cluster file. A release with a bug that harms data gives way to the newest patch."""
-    from etcdpilot.clusterfile.chart_migration import moving_in_file
+    from etcdpilot.clusterfile.file_for_chart import moving_in_file
 
     running = await look_at_running(asked)
     pods, first = running.pods, running.pods.pods[0]

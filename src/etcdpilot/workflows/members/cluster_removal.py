@@ -24,19 +24,19 @@ from etcdpilot.model.errors import Busy, EtcdpilotError, HostFailed, Refused
 from etcdpilot.model.etcd.releases import NEWEST
 from etcdpilot.model.plans.plans import Plan
 from etcdpilot.model.reports.clearance import Clearance
-from etcdpilot.model.reports.given_up import as_sides
-from etcdpilot.model.reports.kept_copies import kept_name
+from etcdpilot.model.reports.given_up_histories import as_sides
+from etcdpilot.model.reports.unused_data import kept_name
 from etcdpilot.model.reports.way_back import best_of_each_side
 from etcdpilot.model.sentences import listed
-from etcdpilot.model.spec.cluster import ClusterSpec
-from etcdpilot.model.spec.pods import DATA_LABEL, ClaimState
-from etcdpilot.model.state.operations import OpenOperation, OperationKind
+from etcdpilot.model.spec.cluster_spec import ClusterSpec
+from etcdpilot.model.spec.pod_spec import DATA_LABEL, ClaimState
 from etcdpilot.model.state.restore_record import Former, GivenUpCopy, token_hash
+from etcdpilot.model.state.unfinished_operations import OpenOperation, OperationKind
 from etcdpilot.model.steps.step_facts import DataEffect
 from etcdpilot.observing.clock import SystemClock
 from etcdpilot.observing.keys.kubernetes_keys import serves_kubernetes
-from etcdpilot.observing.recorded_state import remember_identity
-from etcdpilot.planning.checks.copies import AffectedMembers
+from etcdpilot.observing.state_reading import remember_identity
+from etcdpilot.planning.checks.copy_checks import AffectedMembers
 from etcdpilot.planning.checks.stops import with_deleted_data
 from etcdpilot.planning.converge.destroy_plan import destroy_plan
 from etcdpilot.rendering.schedule import on_members
@@ -50,10 +50,10 @@ from etcdpilot.state.store import RecordDirectory, keep_here
 from etcdpilot.state.upkeep_notes import only_run
 from etcdpilot.workflows.backup.restore_plans import require_known
 from etcdpilot.workflows.change import planning_input
+from etcdpilot.workflows.change.change_interface import Agreement, Change, Dialog, Goal
 from etcdpilot.workflows.change.execute import execute
 from etcdpilot.workflows.change.gate import evidence_for_plan
-from etcdpilot.workflows.change.interface import Agreement, Change, Dialog, Goal
-from etcdpilot.workflows.change.open_operations import forget_destruction
+from etcdpilot.workflows.change.operation_guard import forget_destruction
 from etcdpilot.workflows.change.purposes import every_edit
 from etcdpilot.workflows.context.cluster import Cluster
 from etcdpilot.workflows.context.cluster_context import ClusterContext, LockedContext

@@ -29,9 +29,9 @@ from etcdpilot.observing.installed.routes import distinct_url
 from etcdpilot.observing.installed.start_needs import obstacles_on_host
 from etcdpilot.observing.members.member_evidence import look_at_members
 from etcdpilot.observing.starts.failed_starts import examine
-from etcdpilot.planning.commands.corrections import correction_plan, start_refusal
 from etcdpilot.planning.commands.external_member_plans import with_newcomer
-from etcdpilot.workflows.change.failed_starts import locate_member
+from etcdpilot.planning.commands.member_corrections import correction_plan, start_refusal
+from etcdpilot.workflows.change.member_locations import locate_member
 from etcdpilot.workflows.change.planning_input import look
 from etcdpilot.workflows.context.cluster_context import ClusterContext
 

@@ -14,12 +14,12 @@ from etcdpilot.model.etcd.peer_urls import may_lead_to, urls_in
 from etcdpilot.model.knowledge import Known, Unknown
 from etcdpilot.model.plans.plans import Plan, PlanningInput, Refusal
 from etcdpilot.model.reports.judged_advice import judged_advice
-from etcdpilot.model.spec.cluster import MemberSpec
+from etcdpilot.model.spec.cluster_spec import MemberSpec
 from etcdpilot.model.spec.embedded_etcd import Embedded, K3s, Rancher, node_of
 from etcdpilot.model.spec.managers import Manager
 from etcdpilot.model.spec.pod_manager import InPods
 from etcdpilot.model.state.installed import InstalledMember, manager_of
-from etcdpilot.model.state.operations import OpenOperation, OperationKind, ReplacedMember
+from etcdpilot.model.state.unfinished_operations import OpenOperation, OperationKind, ReplacedMember
 from etcdpilot.model.steps.member_steps import AddLearner
 from etcdpilot.observing.installed.host_views import with_host_view
 from etcdpilot.planning.checks.general_checks import with_safe_advice

@@ -2,7 +2,7 @@
 
 from copy import replace
 
-from etcdpilot.applying.space import explain_fullest, with_quotas
+from etcdpilot.applying.freeing_space import explain_fullest, with_quotas
 from etcdpilot.model.errors import LeftUnhealthy
 from etcdpilot.model.etcd.space import NEARLY_FULL, Compaction
 from etcdpilot.model.plans.plans import Plan, PlanningInput
@@ -11,7 +11,7 @@ from etcdpilot.model.state.recorded_state import RecordedState
 from etcdpilot.model.steps.space_steps import DefragmentMember
 from etcdpilot.model.steps.step_facts import DataEffect
 from etcdpilot.observing.members.member_status import ask
-from etcdpilot.observing.recorded_state import remember_identity
+from etcdpilot.observing.state_reading import remember_identity
 from etcdpilot.planning.commands.space_plans import Worth, defrag_plan, nospace_plan
 from etcdpilot.state.consumer_records import paused_programs
 from etcdpilot.workflows.change import planning_input

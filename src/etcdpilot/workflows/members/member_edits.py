@@ -16,16 +16,16 @@ from etcdpilot.model.errors import HostFailed, Refused, SpecError
 from etcdpilot.model.member_refs import retired
 from etcdpilot.model.plans.plans import Plan
 from etcdpilot.model.reports.status import Status
-from etcdpilot.model.spec.cluster import ClusterSpec, MemberSpec
-from etcdpilot.model.state.operations import OpenOperation, OperationKind, ReplacedMember
+from etcdpilot.model.spec.cluster_spec import ClusterSpec, MemberSpec
+from etcdpilot.model.state.unfinished_operations import OpenOperation, OperationKind, ReplacedMember
 from etcdpilot.planning.checks.ownership_checks import unreachable_refusals
 from etcdpilot.planning.commands.external_member_plans import leave_plan
 from etcdpilot.planning.converge.membership_refusals import ABSENT
 from etcdpilot.state.directory import StateFolder
 from etcdpilot.state.records import MACHINES, OPERATIONS
 from etcdpilot.workflows.change import operations
-from etcdpilot.workflows.change.answers import status_of_cluster
-from etcdpilot.workflows.change.interface import Change, CurrentFile, Goal, Planner
+from etcdpilot.workflows.change.change_interface import Change, CurrentFile, Goal, Planner
+from etcdpilot.workflows.change.first_answers import status_of_cluster
 from etcdpilot.workflows.change.lost_hosts import recorded_lost
 from etcdpilot.workflows.change.planning_input import look, look_at_whole_cluster
 from etcdpilot.workflows.change.purposes import machine_of, new_member, with_new_consumers

@@ -13,12 +13,12 @@ from etcdpilot.clusterfile.edit import add_member, remove_member
 from etcdpilot.clusterfile.write import read_hosts
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import SpecError
-from etcdpilot.model.spec.cluster import ClusterSpec, MemberSpec
+from etcdpilot.model.spec.cluster_spec import ClusterSpec, MemberSpec
 from etcdpilot.model.spec.consumers import Program
 from etcdpilot.model.spec.logins import HostArgument
 from etcdpilot.planning.converge.consumer_needs import no_restart_refusal
 from etcdpilot.state.directory import StateFolder
-from etcdpilot.workflows.change.interface import Change, ChangeOutcome, CurrentFile
+from etcdpilot.workflows.change.change_interface import Change, ChangeOutcome, CurrentFile
 from etcdpilot.workflows.change.purposes import new_members_on, with_new_consumers
 from etcdpilot.workflows.context.cluster_context import ClusterContext
 from etcdpilot.workflows.context.machines import former_machines

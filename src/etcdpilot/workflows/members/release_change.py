@@ -24,20 +24,20 @@ from etcdpilot.model.knowledge import Known
 from etcdpilot.model.plans.plans import Plan, Refusal
 from etcdpilot.model.reports.clearance import Clearance
 from etcdpilot.model.sentences import listed
-from etcdpilot.model.spec.cluster import Archive, ClusterSpec, Directory, Package, Wheel
+from etcdpilot.model.spec.cluster_spec import Archive, ClusterSpec, Directory, Package, Wheel
 from etcdpilot.model.steps.step_facts import DataEffect
 from etcdpilot.planning.checks.version_checks import LEAVE_FROM, releases_on_the_way
 from etcdpilot.planning.commands.v2_store_plan import V2Copies, V2Terms, drop_plan, forgetting_plan
 from etcdpilot.releases.automatic import find_release
 from etcdpilot.releases.local_binaries import HERE, has_own_directory, named
 from etcdpilot.releases.named_releases import Shelf
-from etcdpilot.workflows.change.interface import Change, ChangeOutcome, CurrentFile, Goal
+from etcdpilot.workflows.change.change_interface import Change, ChangeOutcome, CurrentFile, Goal
 from etcdpilot.workflows.change.planning_input import look, record_identity
 from etcdpilot.workflows.change.purposes import way_to
 from etcdpilot.workflows.context.cluster_context import ClusterContext
 
 if TYPE_CHECKING:
-    from etcdpilot.etcd.client import CoreClient
+    from etcdpilot.etcd.core_client import CoreClient
 
 # The default of 3.6. With that of 3.5, ten times as many log entries would have to be written.
 SNAPSHOT_COUNT = ("snapshot-count", "10000")

@@ -8,22 +8,22 @@ from pathlib import Path
 from msgspec import Struct
 
 from etcdpilot.applying.client_files import clients_to_follow, other_authorities
-from etcdpilot.applying.clients import clients_here
+from etcdpilot.applying.client_issuing import clients_here
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import Refused
 from etcdpilot.model.plans.plans import Plan
 from etcdpilot.model.sentences import listed
-from etcdpilot.model.spec.cluster import ClusterSpec
+from etcdpilot.model.spec.cluster_spec import ClusterSpec
 from etcdpilot.model.state.recorded_state import IssuedClient
 from etcdpilot.model.state.rotation import PHASES, RotationPhase
 from etcdpilot.observing.certificates.issued_client_files import look_at_clients
-from etcdpilot.observing.recorded_state import remember
+from etcdpilot.observing.state_reading import remember
 from etcdpilot.planning.commands.rotation_plan import clients_of_old_authority, rotation_plan
 from etcdpilot.state.directory import LockedState, StateFolder
 from etcdpilot.state.issued_certificates import note_clients
 from etcdpilot.state.records import RETIRED_AUTHORITIES
 from etcdpilot.workflows.change import planning_input
-from etcdpilot.workflows.change.interface import Change, ChangeOutcome, Goal
+from etcdpilot.workflows.change.change_interface import Change, ChangeOutcome, Goal
 from etcdpilot.workflows.change.purposes import edits_of_rotation
 from etcdpilot.workflows.context.cluster_context import ClusterContext, LockedContext
 from etcdpilot.workflows.pki.deliveries import RESTART, back_up_clients, delivery_steps

@@ -13,7 +13,7 @@ from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import LeftUnhealthy
 from etcdpilot.model.plans.plans import Plan
 from etcdpilot.model.sentences import listed
-from etcdpilot.model.spec.cluster import ClusterSpec
+from etcdpilot.model.spec.cluster_spec import ClusterSpec
 from etcdpilot.model.state.generations import SettingChange
 from etcdpilot.model.state.recorded_state import IssuedClient
 from etcdpilot.model.steps.certificate_steps import IssueOperatorCertificate
@@ -21,7 +21,7 @@ from etcdpilot.model.steps.steps import WriteFiles
 from etcdpilot.observing.clock import SystemClock
 from etcdpilot.observing.members.signs import Hosts
 from etcdpilot.observing.probes.served_certificates import ports_of_cluster
-from etcdpilot.observing.recorded_state import operator, remember
+from etcdpilot.observing.state_reading import operator, remember
 from etcdpilot.planning.checks.certificate_needs import authority_names
 from etcdpilot.state.directory import StateFolder
 from etcdpilot.state.issued_certificates import issued_clients
@@ -38,7 +38,7 @@ from etcdpilot.workflows.context.machines import machines_in
 if TYPE_CHECKING:
     from etcdpilot.model.reports.certificate_rows import CertificateReport
     from etcdpilot.pki.client_options import ClientOptions
-    from etcdpilot.workflows.change.interface import Change, ChangeOutcome, NextStage
+    from etcdpilot.workflows.change.change_interface import Change, ChangeOutcome, NextStage
 
 PORT_SECONDS = 3.0
 
@@ -72,7 +72,7 @@ async def renew(
 ) -> Plan:
     """Plan to issue the leaves again that are about to expire, or `everything`. Nothing else
     changes, and no member restarts. `without`: members and consumers whose due renewal waits."""
-    from etcdpilot.applying.clients import clients_here
+    from etcdpilot.applying.client_issuing import clients_here
     from etcdpilot.planning.commands.rotation_plan import due_renewals_plan, renewal_plan
 
     if context.wanted.tls.issuer.renews_on_hosts:
@@ -95,7 +95,7 @@ def rescue(*, new_authority: bool) -> Change:
     """
 
     def stage(*, new_authority: bool = False, then: NextStage | None = None) -> Change:
-        from etcdpilot.workflows.change.interface import Change, Goal  # not for `pki status`
+        from etcdpilot.workflows.change.change_interface import Change, Goal  # not for `pki status`
 
         plan = partial(plan_rescue, new_authority=new_authority)
         return Change(
@@ -163,8 +163,8 @@ def has_run_without_tls(wanted: ClusterSpec, state: StateFolder) -> bool:
 
 def issue_client(chosen: Cluster, options: ClientOptions) -> IssuedClient:
     """Issue a certificate for a client."""
-    from etcdpilot.applying import clients
-    from etcdpilot.applying.certificates import make_missing
+    from etcdpilot.applying import client_issuing
+    from etcdpilot.applying.certificate_issuing import make_missing
     from etcdpilot.workflows.pki.deliveries import changing_clients, write_journal
 
     wanted, clock = chosen.wanted, SystemClock()
@@ -173,7 +173,7 @@ def issue_client(chosen: Cluster, options: ClientOptions) -> IssuedClient:
     with changing_clients(chosen, "pki client") as held:
         if has_run_without_tls(wanted, held):
             make_missing(authority_names(wanted), wanted, held, clock.now())
-        issued = clients.issue_client(wanted, held, options, clock.now())
+        issued = client_issuing.issue_client(wanted, held, options, clock.now())
         user = f" for {issued.common_name}" if issued.common_name else ""
         words = f"issue a client certificate {options.name}{user}, {issued.fingerprint}"
         write_journal(held, "client", words)
@@ -189,8 +189,8 @@ class Renewed(Struct, frozen=True):
 
 def renewal(show: Callable[[Renewed], None] = lambda renewed: None) -> Change:
     """Issue all leaves again, without restarts."""
-    from etcdpilot.applying.clients import clients_here
-    from etcdpilot.workflows.change.interface import Change, Goal  # not for `pki status`
+    from etcdpilot.applying.client_issuing import clients_here
+    from etcdpilot.workflows.change.change_interface import Change, Goal  # not for `pki status`
 
     before: list[IssuedClient] = []
 

@@ -16,7 +16,7 @@ from etcdpilot.model.code_names import UNTRUSTED_CERTIFICATE
 from etcdpilot.model.errors import SpecError
 from etcdpilot.model.findings import Finding, Severity
 from etcdpilot.model.spec.certificates import CertificateSpec, Purpose, split_hosts
-from etcdpilot.model.spec.cluster import ClusterSpec
+from etcdpilot.model.spec.cluster_spec import ClusterSpec
 from etcdpilot.model.spec.issuers import OPERATOR_PAIR, GivenFiles
 from etcdpilot.observing.certificates.given_certificates import (
     PairUse,

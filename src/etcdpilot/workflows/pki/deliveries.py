@@ -7,12 +7,12 @@ from contextlib import contextmanager
 from copy import replace
 from pathlib import Path
 
-from etcdpilot.applying.certificates import keep_client_serials
+from etcdpilot.applying.certificate_issuing import keep_client_serials
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import SpecError
 from etcdpilot.model.reports.certificate_rows import ISSUED
 from etcdpilot.model.sentences import listed
-from etcdpilot.model.spec.cluster import ClusterSpec
+from etcdpilot.model.spec.cluster_spec import ClusterSpec
 from etcdpilot.model.state.recorded_state import IssuedClient
 from etcdpilot.model.units import time_text
 from etcdpilot.observing.certificates.issued_client_files import SeenClient, look_at_clients

@@ -24,7 +24,7 @@ from etcdpilot.planning.converge.watch_restarts import open_watches
 from etcdpilot.state.issued_certificates import recorded_serials
 from etcdpilot.state.records import CLIENTS, SERIALS
 from etcdpilot.workflows.change import operations, planning_input
-from etcdpilot.workflows.change.interface import Change, Goal
+from etcdpilot.workflows.change.change_interface import Change, Goal
 from etcdpilot.workflows.change.revocation_records import with_list
 from etcdpilot.workflows.context.cluster_context import ClusterContext, LockedContext
 from etcdpilot.workflows.pki.deliveries import end_problems_of

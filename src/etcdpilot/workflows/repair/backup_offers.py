@@ -64,7 +64,7 @@ async def newer_kept_copies(
     context: ClusterContext, inputs: PlanningInput, stored: Inventory
 ) -> Remedy:
     """Return a line for each set-aside copy of the data that may be newer than every backup."""
-    from etcdpilot.workflows.backup.losses import start_survey
+    from etcdpilot.workflows.backup.restore_losses import start_survey
 
     survey = await start_survey(context, inputs)
     survey.add_stored(stored, inputs.recorded.cluster_id)

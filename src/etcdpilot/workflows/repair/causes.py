@@ -16,8 +16,8 @@ from etcdpilot.model.repair_picture import Cure
 from etcdpilot.model.reports.diagnosis import Diagnosis
 from etcdpilot.model.reports.finding_groups import kind_of, merged
 from etcdpilot.model.sentences import listed
-from etcdpilot.workflows.repair.interface import RepairRun
-from etcdpilot.workflows.repair.next_step import repairs_in
+from etcdpilot.workflows.repair.repair_interface import RepairRun
+from etcdpilot.workflows.repair.step_finder import repairs_in
 
 ALARMS = (CORRUPT_ALARM, DATABASE_FULL)
 

@@ -3,7 +3,7 @@
 from collections.abc import Iterator
 from contextlib import contextmanager
 
-from etcdpilot.kube.interface import LEASE
+from etcdpilot.kube.api_types import LEASE
 from etcdpilot.kube.objects import name_of
 from etcdpilot.observing.clock import SystemClock
 from etcdpilot.state.directory import LockedState

@@ -11,22 +11,22 @@ from etcdpilot.model.plans.plans import PlanningInput
 from etcdpilot.model.reports.depth import Depth
 from etcdpilot.model.reports.diagnosis import Diagnosis
 from etcdpilot.model.reports.way_back import by_restore
-from etcdpilot.model.state.operations import OpenOperation
+from etcdpilot.model.state.unfinished_operations import OpenOperation
 from etcdpilot.state.restores import unfinished
 from etcdpilot.workflows.change.lost_hosts import left_out, record_returns, recorded_lost
-from etcdpilot.workflows.change.open_operations import binding_operations
+from etcdpilot.workflows.change.operation_guard import binding_operations
 from etcdpilot.workflows.change.outdated_copies import REVERT
 from etcdpilot.workflows.change.planning_input import look
 from etcdpilot.workflows.change.repair_goal import RepairGoal, displaced_members, goal_of
 from etcdpilot.workflows.context.cluster import Cluster
 from etcdpilot.workflows.context.cluster_context import ClusterContext
 from etcdpilot.workflows.doctor.diagnose import diagnose
-from etcdpilot.workflows.repair.interface import Attempts, RepairRun
-from etcdpilot.workflows.repair.lost_hosts import recorded_as_gone
+from etcdpilot.workflows.repair.lost_host_questions import recorded_as_gone
 from etcdpilot.workflows.repair.managed_members import ManagedMembers
-from etcdpilot.workflows.repair.next_step import blocking_disk_fault
-from etcdpilot.workflows.repair.space import with_space_forecast
+from etcdpilot.workflows.repair.repair_interface import Attempts, RepairRun
+from etcdpilot.workflows.repair.space_measuring import with_space_forecast
 from etcdpilot.workflows.repair.state_obstacles import obstacle_before_goal
+from etcdpilot.workflows.repair.step_finder import blocking_disk_fault
 
 MOST_REDIAGNOSES = 2  # the first may show that members have moved, which changes the goal
 

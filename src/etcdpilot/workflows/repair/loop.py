@@ -10,7 +10,7 @@ from copy import replace
 from dataclasses import dataclass, field
 from pathlib import Path
 
-from etcdpilot.etcd.errors import Denied
+from etcdpilot.etcd.call_errors import Denied
 from etcdpilot.libs.countdown import waiting_up_to
 from etcdpilot.libs.memory import ABOVE_LEAVES, return_large_blocks
 from etcdpilot.model.advice import Command, Remedy
@@ -52,7 +52,7 @@ from etcdpilot.model.next_step import (
 )
 from etcdpilot.model.repair_picture import Cure
 from etcdpilot.model.reports.diagnosis import Diagnosis
-from etcdpilot.model.reports.survivors import RECOVERIES
+from etcdpilot.model.reports.salvaged_copies import RECOVERIES
 from etcdpilot.planning.repair.faults import INTERRUPTED
 from etcdpilot.state.store_patience import store_patience
 from etcdpilot.workflows.context.cluster import Cluster
@@ -60,23 +60,23 @@ from etcdpilot.workflows.doctor.password_recovery import password_refusal
 from etcdpilot.workflows.repair.causes import show_causes, show_doubts, why_uncompared
 from etcdpilot.workflows.repair.failed_probes import failed_probes
 from etcdpilot.workflows.repair.guesses import question_about_guess, wording_of
-from etcdpilot.workflows.repair.interface import RepairPlatform, RepairRun
-from etcdpilot.workflows.repair.lost_writes import (
+from etcdpilot.workflows.repair.loss_questions import (
     losses_to_settle,
     offer_kept_copies,
     settle_losses,
     with_loss_report,
 )
-from etcdpilot.workflows.repair.next_step import (
+from etcdpilot.workflows.repair.repair_interface import RepairPlatform, RepairRun
+from etcdpilot.workflows.repair.report import MadeMove
+from etcdpilot.workflows.repair.round_diagnosis import find_step
+from etcdpilot.workflows.repair.space_measuring import COMPACTIONS
+from etcdpilot.workflows.repair.step_finder import (
     ABOUT_HISTORIES,
     REBUILDS,
     late_question,
     require_choice_honoured,
     task_for,
 )
-from etcdpilot.workflows.repair.report import MadeMove
-from etcdpilot.workflows.repair.round_diagnosis import find_step
-from etcdpilot.workflows.repair.space import COMPACTIONS
 from etcdpilot.workflows.repair.unused_options import (
     has_rebuilt,
     require_hosts_placed,
@@ -204,7 +204,7 @@ class RepairLoop:
         if run.backup and not has_rebuilt(run):
             run.user.tell("--backup was not used: the members have their data.")
         if diagnosis.evidence.installed and not diagnosis.evidence.managed:
-            from etcdpilot.workflows.repair.rebuild.files import remove_abandoned_files
+            from etcdpilot.workflows.repair.rebuild.rebuild_files import remove_abandoned_files
 
             asyncio.run(remove_abandoned_files(diagnosis, run))
         show_doubts(diagnosis, run)
@@ -463,7 +463,7 @@ def continue_killed_repair(cluster: Cluster, run: RepairRun) -> None:
     key = str(cluster.state.absolute()) if cluster.owns_configuration else run.user.selected_by
     run.report.continue_earlier(key)
     if run.report.restored_id and cluster.owns_configuration:
-        from etcdpilot.workflows.backup.restore import completed_restore
+        from etcdpilot.workflows.backup.snapshot_restore import completed_restore
 
         last = completed_restore(cluster.state)
         if last is not None and last.cluster_id == run.report.restored_id:

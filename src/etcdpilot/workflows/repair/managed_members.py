@@ -8,7 +8,7 @@ from functools import partial
 from itertools import chain
 
 from etcdpilot.applying.ca_signer import require_signers
-from etcdpilot.applying.versions import source_refusals
+from etcdpilot.applying.installing import source_refusals
 from etcdpilot.diagnosing.faults.start_faults import failed_members
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.edits import SpecEdit
@@ -26,8 +26,8 @@ from etcdpilot.model.next_step import (
 )
 from etcdpilot.model.plans.plans import Plan
 from etcdpilot.model.repair_picture import Cure, HostState, Move, Seat
+from etcdpilot.model.reports.salvaged_copies import RECOVERIES
 from etcdpilot.model.reports.starts import StartFault
-from etcdpilot.model.reports.survivors import RECOVERIES
 from etcdpilot.model.state.recorded_state import LostHost
 from etcdpilot.model.state.restore_record import Restore, RestoreSource, identity_of
 from etcdpilot.model.steps.steps import EnableServices, StartMembers
@@ -38,10 +38,10 @@ from etcdpilot.planning.repair.cures import OF_MEMBERS, ChosenMove, is_mild, is_
 from etcdpilot.planning.repair.table import is_healthy
 from etcdpilot.state.runs import runs
 from etcdpilot.state.store_patience import store_patience
+from etcdpilot.workflows.change.change_interface import Change, CurrentFile
 from etcdpilot.workflows.change.edited_file import read_and_edit
-from etcdpilot.workflows.change.interface import Change, CurrentFile
 from etcdpilot.workflows.change.lost_hosts import hosts_of_members, left_out
-from etcdpilot.workflows.change.open_operations import require_allowed
+from etcdpilot.workflows.change.operation_guard import require_allowed
 from etcdpilot.workflows.change.operations import plan_from_inputs, with_trusted_cas
 from etcdpilot.workflows.change.plan_loop import plan_if_allowed, require_no_refusals
 from etcdpilot.workflows.change.planning_input import look_at_whole_cluster
@@ -56,11 +56,10 @@ from etcdpilot.workflows.context.cluster_context import (
 )
 from etcdpilot.workflows.context.cluster_file import interpret
 from etcdpilot.workflows.repair.backup_offers import with_best_backup
-from etcdpilot.workflows.repair.interface import RepairRun
-from etcdpilot.workflows.repair.lost_hosts import probed
+from etcdpilot.workflows.repair.lost_host_questions import probed
 from etcdpilot.workflows.repair.managed_moves import OF_OTHER_COMMANDS, ManagedMoves
 from etcdpilot.workflows.repair.moves import change_of
-from etcdpilot.workflows.repair.next_step import answers_in
+from etcdpilot.workflows.repair.repair_interface import RepairRun
 from etcdpilot.workflows.repair.restore_moves import damaged_members
 from etcdpilot.workflows.repair.state_obstacles import (
     after_stops_of_returned,
@@ -68,6 +67,7 @@ from etcdpilot.workflows.repair.state_obstacles import (
     obstacle_before_table,
     without_any_host,
 )
+from etcdpilot.workflows.repair.step_finder import answers_in
 
 PASSING = (StartFault.KILLED, StartFault.UNKNOWN)  # another start may succeed
 ANY_TOKEN = "trial"
@@ -349,12 +349,12 @@ class ManagedMembers(ManagedMoves):
 
     def report_restore(self, run: RepairRun) -> None:
         """Show the finished restore, and note what is left: its v2 keys, and a new backup."""
-        from etcdpilot.workflows.backup import restore
+        from etcdpilot.workflows.backup import snapshot_restore
         from etcdpilot.workflows.state.lost_site import backup_task
 
         cluster = self.cluster
         run.user.show_restored(cluster)
-        completed = restore.completed_restore(cluster.state)
+        completed = snapshot_restore.completed_restore(cluster.state)
         if completed:
             run.report.note_restore(completed.cluster_id)
         if completed and completed.v2_before:
@@ -371,7 +371,7 @@ class ManagedMembers(ManagedMoves):
         request, cluster = repair.request, self.cluster
         if not (request and (request.verb in RECOVERIES or request.deed is Deed.RESTORE_LATEST)):
             return await files.enter_async_context(self.open_change(repair))
-        from etcdpilot.workflows.backup import restore
+        from etcdpilot.workflows.backup import snapshot_restore
         from etcdpilot.workflows.backup.recovery import QuorumRecovery, recovery_change
         from etcdpilot.workflows.backup.restore_plans import RestoreOptions
 
@@ -390,13 +390,15 @@ class ManagedMembers(ManagedMoves):
             return files.enter_context(recovery_change(cluster, recovery))
         if backup is None:
             is_chosen = ACCEPT_LOSS not in run.options
-            return restore.BestBackupRestore(None, options, files=files, is_chosen=is_chosen).change
+            return snapshot_restore.BestBackupRestore(
+                None, options, files=files, is_chosen=is_chosen
+            ).change
         from etcdpilot.workflows.context.kept_copies import is_kept
 
         has_any_id = is_kept(backup.name, cluster.state)
-        terms = restore.terms_for(cluster.state, backup.manifest, of_another=has_any_id)
-        file = restore.SnapshotFile.of(backup, terms)
-        return restore.restoring(cluster.state, file, options)
+        terms = snapshot_restore.terms_for(cluster.state, backup.manifest, of_another=has_any_id)
+        file = snapshot_restore.SnapshotFile.of(backup, terms)
+        return snapshot_restore.restoring(cluster.state, file, options)
 
 
 async def plan_move(chosen: ChosenMove, context: ClusterContext) -> Plan:

@@ -30,8 +30,8 @@ from etcdpilot.model.next_step import (
 )
 from etcdpilot.model.repair_picture import Cure, HostState, Move, Picture, Seat
 from etcdpilot.model.state.membership import Quorum
-from etcdpilot.model.state.operations import OpenOperation, OperationKind
 from etcdpilot.model.state.recorded_state import LostHost
+from etcdpilot.model.state.unfinished_operations import OpenOperation, OperationKind
 from etcdpilot.model.steps.steps import StopMembers
 from etcdpilot.model.units import time_text
 from etcdpilot.observing.starts.log_endings import log_report
@@ -43,8 +43,8 @@ from etcdpilot.planning.converge.membership_refusals import is_added_by_others
 from etcdpilot.planning.repair.classifier import Wishes
 from etcdpilot.planning.repair.faults import denials_in, faults_in
 from etcdpilot.planning.repair.member_verdicts import PlatformFacts
-from etcdpilot.workflows.repair.interface import RepairPlatform
 from etcdpilot.workflows.repair.moves import NEW_CA
+from etcdpilot.workflows.repair.repair_interface import RepairPlatform
 from etcdpilot.workflows.repair.restore_moves import finishing_restore, rebuild_questions
 
 APPLY = RepairRequest(Deed.APPLY)

@@ -30,13 +30,13 @@ from etcdpilot.model.steps.space_steps import DisarmCorrupt
 from etcdpilot.observing.members.member_evidence import look_at_members
 from etcdpilot.planning.checks.general_checks import NO_HOST_CHANGES, plan_of
 from etcdpilot.planning.repair.faults import FULL, cause_of, faults_in
-from etcdpilot.workflows.change.interface import Change, Goal
+from etcdpilot.workflows.change.change_interface import Change, Goal
 from etcdpilot.workflows.change.planning_input import look
 from etcdpilot.workflows.commands import command_changes
 from etcdpilot.workflows.context.cluster import Cluster
 from etcdpilot.workflows.context.cluster_context import ClusterContext
-from etcdpilot.workflows.repair.interface import RepairPlatform
-from etcdpilot.workflows.repair.space import ways_to_free_space
+from etcdpilot.workflows.repair.repair_interface import RepairPlatform
+from etcdpilot.workflows.repair.space_measuring import ways_to_free_space
 
 NEW_CA = "Every client needs a new certificate."
 # These cures lose nothing, and need no decision.

@@ -15,7 +15,7 @@ from etcdpilot.model.state.locks import Progress
 from etcdpilot.model.state.membership import Membership
 from etcdpilot.model.steps.steps import Step
 from etcdpilot.observing.clock import Clock, SystemClock
-from etcdpilot.planning.checks.copies import affected_members, clearance_refusal
+from etcdpilot.planning.checks.copy_checks import affected_members, clearance_refusal
 from etcdpilot.state.directory import LockedState
 from etcdpilot.state.given_up import close_given_up
 from etcdpilot.state.journal import Journal
@@ -23,8 +23,8 @@ from etcdpilot.state.lock import user
 from etcdpilot.state.records import GIVEN_UP
 from etcdpilot.state.runs import RunRecord, recorded
 from etcdpilot.workflows.context.time_limit import TIME_LIMIT
-from etcdpilot.workflows.repair.dialog import RepairDialog
-from etcdpilot.workflows.repair.interface import RepairRun
+from etcdpilot.workflows.repair.repair_dialog import RepairDialog
+from etcdpilot.workflows.repair.repair_interface import RepairRun
 
 Confirm = Callable[[], Awaitable[None]]  # raises LockLost if the locks are no longer ours
 Work = Callable[[Step], Awaitable[bool]]  # takes a step; False if the rest of the plan is outdated

@@ -3,11 +3,11 @@
 from __future__ import annotations
 
 __lazy_modules__ = [
-    "etcdpilot.workflows.repair.foreign.chart_pods",
-    "etcdpilot.workflows.repair.foreign.containers",
+    "etcdpilot.workflows.repair.foreign.chart_repair",
+    "etcdpilot.workflows.repair.foreign.container_repair",
     "etcdpilot.workflows.repair.foreign.embedded",
     "etcdpilot.workflows.repair.foreign.foreign_members",
-    "etcdpilot.workflows.repair.foreign.services",
+    "etcdpilot.workflows.repair.foreign.service_repair",
     "etcdpilot.workflows.repair.last_settings",
 ]
 
@@ -20,14 +20,14 @@ from etcdpilot.model.spec.embedded_etcd import K0s, K3s
 from etcdpilot.planning.repair.classifier import Wishes
 from etcdpilot.workflows.context.cluster import Cluster
 from etcdpilot.workflows.context.cluster_context import ClusterContext
-from etcdpilot.workflows.repair.foreign.chart_pods import chart_of
-from etcdpilot.workflows.repair.foreign.containers import ContainerMembers, volumes_of
+from etcdpilot.workflows.repair.foreign.chart_repair import chart_of
+from etcdpilot.workflows.repair.foreign.container_repair import ContainerMembers, volumes_of
 from etcdpilot.workflows.repair.foreign.embedded import EmbeddedMembers
 from etcdpilot.workflows.repair.foreign.foreign_members import ForeignMembers
-from etcdpilot.workflows.repair.foreign.services import ServiceMembers
-from etcdpilot.workflows.repair.interface import Attempts, RepairPlatform, RepairRun
+from etcdpilot.workflows.repair.foreign.service_repair import ServiceMembers
 from etcdpilot.workflows.repair.last_settings import managed_platform
-from etcdpilot.workflows.repair.space import with_space_forecast
+from etcdpilot.workflows.repair.repair_interface import Attempts, RepairPlatform, RepairRun
+from etcdpilot.workflows.repair.space_measuring import with_space_forecast
 
 
 @asynccontextmanager

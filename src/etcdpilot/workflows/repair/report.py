@@ -13,7 +13,7 @@ from etcdpilot.model.losses import LossReport
 from etcdpilot.model.plans.plans import Plan
 from etcdpilot.model.repair_picture import Move, Picture
 from etcdpilot.model.reports.evidence import ClusterEvidence
-from etcdpilot.model.reports.kept_copies import kept_name
+from etcdpilot.model.reports.unused_data import kept_name
 from etcdpilot.model.reports.way_back import WayBack, by_repair, sides_to_go_back_to
 from etcdpilot.model.sentences import listed
 from etcdpilot.model.state.generations import SettingChange

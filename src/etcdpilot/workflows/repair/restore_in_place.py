@@ -21,7 +21,7 @@ from etcdpilot.model.next_step import REPAIR, ManualTask, Means, Repair
 from etcdpilot.model.repair_picture import Cure, HostState, Move
 from etcdpilot.model.reports.depth import Depth
 from etcdpilot.model.reports.diagnosis import Diagnosis
-from etcdpilot.model.reports.kept_copies import label_of
+from etcdpilot.model.reports.unused_data import label_of
 from etcdpilot.model.sentences import listed
 from etcdpilot.model.staged_data import DataOrigin
 from etcdpilot.model.state.rebuild_record import WrittenCluster
@@ -31,16 +31,16 @@ from etcdpilot.planning.repair.faults import INTERRUPTED
 from etcdpilot.workflows.context.cluster import Cluster
 from etcdpilot.workflows.context.external import open_members
 from etcdpilot.workflows.doctor.diagnose import diagnose
-from etcdpilot.workflows.repair.foreign.chart_pods import ChartMembers
+from etcdpilot.workflows.repair.foreign.chart_repair import ChartMembers
 from etcdpilot.workflows.repair.foreign.foreign_members import ForeignMembers, is_ours
 from etcdpilot.workflows.repair.foreign.other_hosts import hosts_read
-from etcdpilot.workflows.repair.foreign.services import ServiceMembers
-from etcdpilot.workflows.repair.interface import RepairRun
+from etcdpilot.workflows.repair.foreign.service_repair import ServiceMembers
 from etcdpilot.workflows.repair.moves import steps_for
-from etcdpilot.workflows.repair.next_step import blocking_disk_fault
 from etcdpilot.workflows.repair.platform_choice import foreign_platform
-from etcdpilot.workflows.repair.rebuild.files import remove_abandoned_files
-from etcdpilot.workflows.repair.rebuild.in_place import is_origin
+from etcdpilot.workflows.repair.rebuild.rebuild_files import remove_abandoned_files
+from etcdpilot.workflows.repair.rebuild.rebuild_loop import is_origin
+from etcdpilot.workflows.repair.repair_interface import RepairRun
+from etcdpilot.workflows.repair.step_finder import blocking_disk_fault
 
 MOST_ROUNDS = 4  # to find further hosts, to finish another rebuild, to restore, and one to spare
 LOCK_SECONDS = 40.0  # the lock of a killed command lasts for 30

@@ -21,8 +21,8 @@ from etcdpilot.model.plans.plans import PlanningInput
 from etcdpilot.model.repair_picture import Data, Picture
 from etcdpilot.model.reports.copies import CopyKind, DataCopy
 from etcdpilot.model.reports.evidence import ClusterEvidence
-from etcdpilot.model.reports.kept_copies import label_of
-from etcdpilot.model.reports.survivors import RECOVERIES
+from etcdpilot.model.reports.salvaged_copies import RECOVERIES
+from etcdpilot.model.reports.unused_data import label_of
 from etcdpilot.model.reports.way_back import can_be_cancelled, way_to_cancel
 from etcdpilot.model.state.observation import BEFORE_RESTORE
 from etcdpilot.model.state.restore_record import Restore

@@ -16,10 +16,10 @@ from etcdpilot.workflows.context.cluster import Cluster
 from etcdpilot.workflows.context.cluster_context import ClusterContext
 from etcdpilot.workflows.doctor.diagnose import diagnose
 from etcdpilot.workflows.doctor.past_data_probes import note_losses
-from etcdpilot.workflows.repair.interface import RepairPlatform, RepairRun
-from etcdpilot.workflows.repair.next_step import next_step_of
 from etcdpilot.workflows.repair.platform_choice import open_platform
+from etcdpilot.workflows.repair.repair_interface import RepairPlatform, RepairRun
 from etcdpilot.workflows.repair.state_obstacles import without_ca_key
+from etcdpilot.workflows.repair.step_finder import next_step_of
 
 
 async def find_step(

@@ -26,23 +26,23 @@ from etcdpilot.model.plans.plans import PlanningInput
 from etcdpilot.model.repair_picture import Cure, Move
 from etcdpilot.model.reports.diagnosis import Diagnosis
 from etcdpilot.model.state.observation import BEFORE_RESTORE
-from etcdpilot.model.state.operations import OperationKind
+from etcdpilot.model.state.unfinished_operations import OperationKind
 from etcdpilot.planning.checks.ownership_checks import is_of_another_state, of_another_state
 from etcdpilot.planning.commands.open_operations import refusal_by
 from etcdpilot.planning.converge.member_changes import voting
 from etcdpilot.planning.converge.returned_member_stops import returned_names
 from etcdpilot.planning.repair.faults import INTERRUPTED, cause_of
-from etcdpilot.platforms.registry import platform_of
+from etcdpilot.platforms.platform_registry import platform_of
 from etcdpilot.state.shared_problems import not_shared_yet
 from etcdpilot.workflows.change.edited_file import replace_text
 from etcdpilot.workflows.context.cluster import Cluster
 from etcdpilot.workflows.context.cluster_context import ClusterContext
 from etcdpilot.workflows.context.cluster_file import read_file
 from etcdpilot.workflows.repair.backup_offers import recovery_on_old_host
-from etcdpilot.workflows.repair.interface import RepairRun
 from etcdpilot.workflows.repair.managed_moves import ManagedMoves
 from etcdpilot.workflows.repair.moves import NEW_CA
-from etcdpilot.workflows.repair.next_step import task_for
+from etcdpilot.workflows.repair.repair_interface import RepairRun
+from etcdpilot.workflows.repair.step_finder import task_for
 
 
 def obstacle_before_goal(context: ClusterContext, diagnosis: Diagnosis) -> ManualTask | None:

@@ -10,8 +10,8 @@ from etcdpilot.model.next_step import REBUILD, ManualTask, Repair
 from etcdpilot.model.repair_picture import Cure
 from etcdpilot.model.reports.diagnosis import Diagnosis
 from etcdpilot.model.sentences import listed
-from etcdpilot.workflows.repair.interface import RepairPlatform, RepairRun
-from etcdpilot.workflows.repair.next_step import REBUILDS
+from etcdpilot.workflows.repair.repair_interface import RepairPlatform, RepairRun
+from etcdpilot.workflows.repair.step_finder import REBUILDS
 
 
 def has_rebuilt(run: RepairRun) -> bool:

@@ -5,14 +5,14 @@ from contextlib import AbstractContextManager, suppress
 from dataclasses import dataclass, field
 
 from etcdpilot.backups.catalogue import backups, is_foreign
-from etcdpilot.backups.interface import SnapshotStore
 from etcdpilot.backups.lineage import timeline_of
 from etcdpilot.backups.state_labels import has_former_cas, label_of, successors
+from etcdpilot.backups.store_interface import SnapshotStore
 from etcdpilot.backups.store_urls import open_store
 from etcdpilot.model.advice import Advice, Command, Remedy, mention
 from etcdpilot.model.errors import EtcdpilotError, Refused, SpecError
-from etcdpilot.model.reports.backups import FORK_ADVICE
-from etcdpilot.model.spec.cluster import ClusterSpec
+from etcdpilot.model.reports.known_backups import FORK_ADVICE
+from etcdpilot.model.spec.cluster_spec import ClusterSpec
 from etcdpilot.observing.clock import SystemClock
 from etcdpilot.state.directory import StateFolder
 from etcdpilot.state.export import exported_records, import_state, is_unused_import

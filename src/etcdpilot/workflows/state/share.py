@@ -11,7 +11,7 @@ from etcdpilot.files.user_files import folder_of, read_text
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import Refused, SpecError
 from etcdpilot.model.reports.shared_state_results import ExposedSecret, SharedFrom, SharingPlan
-from etcdpilot.model.spec.cluster import ClusterSpec
+from etcdpilot.model.spec.cluster_spec import ClusterSpec
 from etcdpilot.model.spec.shared_state_settings import KEYS_VARIABLE
 from etcdpilot.model.spec.users import ROOT
 from etcdpilot.observing.clock import SystemClock

@@ -9,14 +9,14 @@ from dataclasses import dataclass, field
 from pathlib import Path
 
 from etcdpilot.backups.catalogue import StoredBackups, backup_of
-from etcdpilot.backups.interface import NAME, SnapshotStore
 from etcdpilot.backups.lineage import Lineage, timeline_of
 from etcdpilot.backups.state_labels import label_of
+from etcdpilot.backups.store_interface import NAME, SnapshotStore
 from etcdpilot.backups.verification import require_own
-from etcdpilot.libs.snapshot.values import Manifest
+from etcdpilot.libs.snapshot.snapshot_values import Manifest
 from etcdpilot.model.advice import Advice, Command, Remedy
 from etcdpilot.model.errors import Refused, SpecError
-from etcdpilot.model.spec.cluster import ClusterSpec
+from etcdpilot.model.spec.cluster_spec import ClusterSpec
 from etcdpilot.model.state.generations import AppliedFile
 from etcdpilot.model.state.restore_record import Former, token_hash
 from etcdpilot.planning.checks.outdated import differences, in_force, is_tunable

@@ -10,27 +10,27 @@ from copy import replace
 from datetime import datetime
 from pathlib import Path
 
-from etcdpilot.backups.interface import SnapshotStore
-from etcdpilot.drivers.registry import driver_of
-from etcdpilot.etcd.errors import Denied
+from etcdpilot.backups.store_interface import SnapshotStore
+from etcdpilot.drivers.driver_registry import driver_of
+from etcdpilot.etcd.call_errors import Denied
 from etcdpilot.hosts.cluster_hosts import hosts_of
 from etcdpilot.model.advice import Advice, Command, Remedy
 from etcdpilot.model.errors import ClusterFailed, HostFailed, Refused, SpecError
 from etcdpilot.model.knowledge import Known
 from etcdpilot.model.sentences import listed, quoted
-from etcdpilot.model.spec.cluster import ClusterSpec, MemberSpec
+from etcdpilot.model.spec.cluster_spec import ClusterSpec, MemberSpec
 from etcdpilot.model.spec.local_files import Need
 from etcdpilot.model.spec.users import ROOT
 from etcdpilot.model.state.generations import LOGINS as LOGINS_PART
 from etcdpilot.model.state.generations import Generation
 from etcdpilot.model.state.locks import Controller
 from etcdpilot.model.state.observation import Observation
-from etcdpilot.model.state.operations import OpenOperation, OperationKind
+from etcdpilot.model.state.unfinished_operations import OpenOperation, OperationKind
 from etcdpilot.observing.certificates.member_hosts import look_at_hosts
 from etcdpilot.observing.clock import SystemClock
 from etcdpilot.observing.host_generations import read_generations
 from etcdpilot.observing.lost_state import identity_of_hosts, marker
-from etcdpilot.observing.recorded_state import open_connection
+from etcdpilot.observing.state_reading import open_connection
 from etcdpilot.planning.checks.outdated import outdated_file
 from etcdpilot.planning.commands.open_operations import refusal_by
 from etcdpilot.rendering.process_options import running_options
@@ -52,9 +52,9 @@ from etcdpilot.state.user_passwords import digest_of, note_login, password_of, p
 from etcdpilot.state.vault import BEGUN
 from etcdpilot.workflows.change import planning_input
 from etcdpilot.workflows.change.cluster_lock import hosts_locked, write_pending_records
-from etcdpilot.workflows.change.generations import publish, supersede
 from etcdpilot.workflows.change.lost_identity import assume_identity_of_hosts
 from etcdpilot.workflows.change.outdated_copies import cluster_ids_of, latest, needed_edits
+from etcdpilot.workflows.change.recording_generations import publish, supersede
 from etcdpilot.workflows.change.returned_members import HOST_SECONDS
 from etcdpilot.workflows.change.state_in_backups import renew_state_copy
 from etcdpilot.workflows.context.cluster import Cluster, require_records

@@ -12,7 +12,7 @@ from etcdpilot.files.permissions import find_weakness, own_code, user_name
 from etcdpilot.model.addresses import PROXIES
 from etcdpilot.model.advice import Advice, Command, Remedy
 from etcdpilot.model.errors import Refused, SpecError
-from etcdpilot.model.spec.backups import plain_schedule
+from etcdpilot.model.spec.backup_settings import plain_schedule
 from etcdpilot.planning.commands.maintenance_tasks import default_schedule
 from etcdpilot.rendering.schedule import Job, cron_line
 from etcdpilot.state.directory import StateFolder

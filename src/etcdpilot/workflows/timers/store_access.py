@@ -6,7 +6,7 @@ from pathlib import Path
 
 from etcdpilot.backups.object_store import ObjectStore
 from etcdpilot.backups.providers import PROVIDERS, provider_of
-from etcdpilot.model.spec.cluster import ClusterSpec
+from etcdpilot.model.spec.cluster_spec import ClusterSpec
 from etcdpilot.model.spec.shared_state_settings import KEYS_VARIABLE
 from etcdpilot.workflows.context.backup_stores import stores_of
 

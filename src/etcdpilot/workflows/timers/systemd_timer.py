@@ -28,7 +28,7 @@ from etcdpilot.files.sudo import existing_part
 from etcdpilot.libs.durable_files import make_directory, sync
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import HostFailed, SpecError
-from etcdpilot.model.spec.cluster import ClusterSpec
+from etcdpilot.model.spec.cluster_spec import ClusterSpec
 from etcdpilot.releases.local_binaries import programs_on_path
 from etcdpilot.rendering.messenger import COMMAND_VARIABLE, messenger_units
 from etcdpilot.rendering.schedule import Job, messenger_of, service_text, timer_text

@@ -7,7 +7,7 @@ from pathlib import Path
 
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import SpecError
-from etcdpilot.model.reports.maintenance import AcceptedWarning, is_named
+from etcdpilot.model.reports.upkeep_tasks import AcceptedWarning, is_named
 from etcdpilot.model.sentences import quoted
 from etcdpilot.state.directory import StateFolder
 from etcdpilot.state.upkeep_notes import ACCEPTED, read_problems

@@ -6,21 +6,21 @@ from copy import replace
 from itertools import dropwhile
 
 from etcdpilot.backups.catalogue import StoredBackups, backups
-from etcdpilot.backups.interface import SnapshotStore
 from etcdpilot.backups.lineage import Attribution, Lineage, timeline_of
 from etcdpilot.backups.spared import mark_spared, read_spared
+from etcdpilot.backups.store_interface import SnapshotStore
 from etcdpilot.backups.verification import snapshot_named
-from etcdpilot.libs.snapshot.values import Manifest
+from etcdpilot.libs.snapshot.snapshot_values import Manifest
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.code_names import KEYS_DELETED, TWO_SITES_SERVED
 from etcdpilot.model.errors import EtcdpilotError
 from etcdpilot.model.findings import Severity
 from etcdpilot.model.knowledge import Known
-from etcdpilot.model.reports.maintenance import Task, Trouble
-from etcdpilot.model.spec.backups import FullerBackup
-from etcdpilot.model.spec.cluster import ClusterSpec
+from etcdpilot.model.reports.upkeep_tasks import Task, Trouble
+from etcdpilot.model.spec.backup_settings import FullerBackup
+from etcdpilot.model.spec.cluster_spec import ClusterSpec
 from etcdpilot.model.units import plural
-from etcdpilot.observing.keys.key_counts import count_differences
+from etcdpilot.observing.keys.prefix_comparison import count_differences
 from etcdpilot.planning.commands.maintenance_tasks import DAY, intervals
 from etcdpilot.state.directory import StateFolder
 from etcdpilot.state.records import FULLER_BACKUPS

@@ -17,9 +17,9 @@ from etcdpilot.model.reports.certificate_rows import (
     CertificateRow,
     is_of_expiry,
 )
-from etcdpilot.model.reports.maintenance import Outcome, SkippedCheck, Task, TaskResult, Trouble
+from etcdpilot.model.reports.upkeep_tasks import Outcome, SkippedCheck, Task, TaskResult, Trouble
 from etcdpilot.model.sentences import listed
-from etcdpilot.model.spec.cluster import ClusterSpec
+from etcdpilot.model.spec.cluster_spec import ClusterSpec
 from etcdpilot.model.spec.upkeep_policy import Action, AutomaticChange
 from etcdpilot.model.steps.certificate_steps import IssueOperatorCertificate
 from etcdpilot.planning.checks.clocks import TOLERANCE

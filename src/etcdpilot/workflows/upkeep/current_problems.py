@@ -11,7 +11,7 @@ from msgspec import Struct
 from etcdpilot.model.errors import EtcdpilotError
 from etcdpilot.model.findings import Severity
 from etcdpilot.model.reports.diagnosis import Diagnosis
-from etcdpilot.model.reports.maintenance import (
+from etcdpilot.model.reports.upkeep_tasks import (
     AcceptedWarning,
     OpenProblem,
     ProblemList,

@@ -6,14 +6,14 @@ from pathlib import Path
 from msgspec import Struct
 
 from etcdpilot.backups.catalogue import mark_proved, state_copies_of
-from etcdpilot.backups.interface import SnapshotStore
 from etcdpilot.backups.keyring import KEY_FILES
 from etcdpilot.backups.saving import Saved
+from etcdpilot.backups.store_interface import SnapshotStore
 from etcdpilot.backups.verification import snapshot_named
-from etcdpilot.libs.snapshot.values import Manifest
+from etcdpilot.libs.snapshot.snapshot_values import Manifest
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import ClusterFailed
-from etcdpilot.model.spec.cluster import ClusterSpec
+from etcdpilot.model.spec.cluster_spec import ClusterSpec
 from etcdpilot.state.directory import StateFolder
 from etcdpilot.state.records import COPIED_FOR
 from etcdpilot.state.sealed_copy import open_copy

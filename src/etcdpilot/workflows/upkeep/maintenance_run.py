@@ -13,20 +13,20 @@ from functools import partial
 from pathlib import Path
 
 from etcdpilot.applying.health import is_shared, prove
-from etcdpilot.backups.interface import StoreFailed
+from etcdpilot.backups.store_interface import StoreFailed
 from etcdpilot.backups.stream.point_in_time import rebuilt
 from etcdpilot.backups.stream.recorded_moments import locate
 from etcdpilot.backups.verification import judge, snapshot_named
 from etcdpilot.diagnosing.summary.upkeep_result import doctor_result
 from etcdpilot.files.growing_logs import trim_log
-from etcdpilot.libs.snapshot.values import Expected
+from etcdpilot.libs.snapshot.snapshot_values import Expected
 from etcdpilot.model.advice import Advice, Command, Remedy
 from etcdpilot.model.code_names import DATABASE_FRAGMENTED
 from etcdpilot.model.errors import Busy, EtcdpilotError, NotInCharge
 from etcdpilot.model.moments import PastMoment
-from etcdpilot.model.reports.backups import repair_advice
 from etcdpilot.model.reports.health_answers import ProofOf
-from etcdpilot.model.reports.maintenance import (
+from etcdpilot.model.reports.known_backups import repair_advice
+from etcdpilot.model.reports.upkeep_tasks import (
     LOCK,
     NOTHING_CHECKED,
     Outcome,
@@ -39,7 +39,7 @@ from etcdpilot.model.reports.maintenance import (
 from etcdpilot.model.spec.upkeep_policy import Action, AutomaticChange
 from etcdpilot.model.units import plural
 from etcdpilot.planning.commands.maintenance_tasks import WEEK, due_tasks, intervals
-from etcdpilot.platforms.registry import platform_of
+from etcdpilot.platforms.platform_registry import platform_of
 from etcdpilot.state.last_backup import predates_restore
 from etcdpilot.state.records import UNPACKED
 from etcdpilot.state.schedules import note_scheduled_run, note_scheduled_start

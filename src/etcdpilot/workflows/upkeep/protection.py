@@ -12,8 +12,8 @@ from typing import Any
 
 from msgspec import Struct, field
 
-from etcdpilot.backups.interface import files_in
 from etcdpilot.backups.keyring import Keyring
+from etcdpilot.backups.store_interface import files_in
 from etcdpilot.clusterfile.edit import set_backup, set_value
 from etcdpilot.clusterfile.loaded import FilePlace
 from etcdpilot.files.sudo import existing_part
@@ -23,16 +23,16 @@ from etcdpilot.libs.yaml_words import Setting
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import SpecError
 from etcdpilot.model.plans.plans import Plan
-from etcdpilot.model.spec.backups import BackupSpec
-from etcdpilot.model.spec.cluster import ClusterSpec
+from etcdpilot.model.spec.backup_settings import BackupSpec
+from etcdpilot.model.spec.cluster_spec import ClusterSpec
 from etcdpilot.observing.clock import SystemClock
 from etcdpilot.planning.checks.general_checks import NOTHING_TO_DO, plan_of
 from etcdpilot.state.directory import StateFolder
 from etcdpilot.state.lock import locked
 from etcdpilot.workflows.backup.backup_schedule import edit_file
 from etcdpilot.workflows.change import planning_input
+from etcdpilot.workflows.change.change_interface import Change, CurrentFile, Dialog, Goal
 from etcdpilot.workflows.change.execute import execute, preview
-from etcdpilot.workflows.change.interface import Change, CurrentFile, Dialog, Goal
 from etcdpilot.workflows.change.plan_loop import require_no_refusals
 from etcdpilot.workflows.context.backup_stores import single_store
 from etcdpilot.workflows.context.cluster import Cluster, require_records

@@ -15,8 +15,8 @@ from etcdpilot.libs.envelope.age_keys import public_key_of
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import SpecError
 from etcdpilot.model.inputs import DECRYPTION_KEY
-from etcdpilot.model.spec.backups import BackupSpec
-from etcdpilot.model.spec.cluster import ClusterSpec
+from etcdpilot.model.spec.backup_settings import BackupSpec
+from etcdpilot.model.spec.cluster_spec import ClusterSpec
 from etcdpilot.state.sealed_copy import new_key
 from etcdpilot.workflows.context.timer_folders import store_folders
 from etcdpilot.workflows.state.state_copies import write_for_user, writing_for_user

@@ -11,7 +11,7 @@ from etcdpilot.model.next_step import USE_REPAIR, is_repairable
 from etcdpilot.model.reports.depth import Depth
 from etcdpilot.model.reports.diagnosis import Diagnosis
 from etcdpilot.model.reports.evidence import ClusterEvidence
-from etcdpilot.model.reports.maintenance import (
+from etcdpilot.model.reports.upkeep_tasks import (
     NOTHING_CHECKED,
     Outcome,
     SkippedCheck,
@@ -19,14 +19,14 @@ from etcdpilot.model.reports.maintenance import (
     TaskResult,
     Trouble,
 )
-from etcdpilot.model.spec.cluster import ClusterSpec
+from etcdpilot.model.spec.cluster_spec import ClusterSpec
 from etcdpilot.model.spec.upkeep_policy import Action, AutomaticChange, ChangeHistory
 from etcdpilot.planning.repair.policy import automatic_change, changes_to_make, free_spares, move_of
 from etcdpilot.state.upkeep_notes import HISTORY, drop_proposal, read_proposals
 from etcdpilot.workflows.change import planning_input
 from etcdpilot.workflows.context.cluster_context import with_retired
 from etcdpilot.workflows.doctor.diagnose import diagnose, needs_hosts
-from etcdpilot.workflows.repair.advice import with_next_step
+from etcdpilot.workflows.repair.advised_step import with_next_step
 from etcdpilot.workflows.upkeep.unattended import (
     MaintainedCluster,
     Postponed,

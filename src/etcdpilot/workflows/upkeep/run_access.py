@@ -10,12 +10,12 @@ from pathlib import Path
 from typing import TYPE_CHECKING
 
 from etcdpilot.applying.ca_signer import try_outside_signers
-from etcdpilot.applying.certificates import load
-from etcdpilot.backups.interface import FileLocked
+from etcdpilot.applying.certificate_issuing import load
 from etcdpilot.backups.source_member import choose_source
+from etcdpilot.backups.store_interface import FileLocked
 from etcdpilot.model.errors import EtcdpilotError
 from etcdpilot.model.reports.health_answers import Proof, ProofOf
-from etcdpilot.model.spec.cluster import ClusterSpec
+from etcdpilot.model.spec.cluster_spec import ClusterSpec
 from etcdpilot.workflows.change.plan_loop import require_no_refusals
 from etcdpilot.workflows.context.backup_stores import stores_of
 from etcdpilot.workflows.context.cluster_context import ClusterContext

@@ -21,7 +21,7 @@ from etcdpilot.files.permissions import is_trusted, require_private, require_tru
 from etcdpilot.model.advice import Command, Remedy, rendered
 from etcdpilot.model.advice_json import remedy_fields
 from etcdpilot.model.errors import EtcdpilotError, MissingExtra, SpecError
-from etcdpilot.model.reports.maintenance import NOTHING_CHECKED, Outcome, Task, TaskResult
+from etcdpilot.model.reports.upkeep_tasks import NOTHING_CHECKED, Outcome, Task, TaskResult
 from etcdpilot.model.selection import Selection
 from etcdpilot.model.sentences import clean
 from etcdpilot.model.spec.upkeep_policy import Notice, NotifySpec

@@ -18,7 +18,7 @@ from etcdpilot.model.plans.events import Event
 from etcdpilot.model.plans.plans import Plan
 from etcdpilot.model.reports.diagnosis import Diagnosis
 from etcdpilot.model.selection import Selection
-from etcdpilot.model.spec.cluster import ClusterSpec
+from etcdpilot.model.spec.cluster_spec import ClusterSpec
 from etcdpilot.model.spec.upkeep_policy import (
     NEW_VOLUME,
     Action,
@@ -46,7 +46,7 @@ from etcdpilot.state.upkeep_notes import HISTORY, drop_proposal, save_proposal
 from etcdpilot.workflows.change import operations, planning_input
 from etcdpilot.workflows.change.applied_file import as_applied, keep_if_applied
 from etcdpilot.workflows.change.applied_retention import recorded_file
-from etcdpilot.workflows.change.interface import (
+from etcdpilot.workflows.change.change_interface import (
     Change,
     ChangeOutcome,
     CurrentFile,

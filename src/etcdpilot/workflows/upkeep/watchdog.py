@@ -18,7 +18,7 @@ from etcdpilot.diagnosing.summary.upkeep_result import doctor_result
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import Busy, EtcdpilotError, NotInCharge, SpecError
 from etcdpilot.model.findings import Severity
-from etcdpilot.model.reports.maintenance import Outcome, Task, Trouble
+from etcdpilot.model.reports.upkeep_tasks import Outcome, Task, Trouble
 from etcdpilot.model.selection import Selection
 from etcdpilot.model.spec.upkeep_policy import Event, Notice
 from etcdpilot.model.units import time_text

@@ -15,7 +15,7 @@ import pytest
 from click.testing import CliRunner
 
 from etcdpilot.console.changing.dialog import WAYS_BACK, confirm, confirm_name, print_ways_back
-from etcdpilot.console.selecting.endpoints import ClusterOptions
+from etcdpilot.console.selecting.endpoint_selection import ClusterOptions
 
 
 def test_an_invalid_answer_to_a_question_is_explained(

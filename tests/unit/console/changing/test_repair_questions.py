@@ -11,8 +11,8 @@ from etcdpilot.model.facts import Fix
 from etcdpilot.model.findings import Finding, Severity
 from etcdpilot.model.next_step import ACCEPT_LOSS, REBUILD, Question, Repair, Topic
 from etcdpilot.workflows.repair.guesses import question_about_guess
-from etcdpilot.workflows.repair.next_step import needing
-from etcdpilot.workflows.repair.space import ways_to_free_space
+from etcdpilot.workflows.repair.space_measuring import ways_to_free_space
+from etcdpilot.workflows.repair.step_finder import needing
 from tests.unit.doctor_evidence import cluster_evidence
 
 TARGET = EditTarget("a", "", "etcd.service")

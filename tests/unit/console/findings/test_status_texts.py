@@ -20,17 +20,17 @@ from etcdpilot.console.findings.status_output import (
 )
 from etcdpilot.console.text import wrapped
 from etcdpilot.diagnosing.summary.status_view import with_lag
-from etcdpilot.etcd.errors import Failure
+from etcdpilot.etcd.call_errors import Failure
 from etcdpilot.model.advice import Command
 from etcdpilot.model.etcd.answers import Header, MemberEntry
 from etcdpilot.model.findings import Finding, Severity
 from etcdpilot.model.knowledge import Known, Unknown
 from etcdpilot.model.plans.events import Waiting
-from etcdpilot.model.reports.backups import Backups, MissingSchedule
 from etcdpilot.model.reports.health_answers import Proof
+from etcdpilot.model.reports.known_backups import Backups, MissingSchedule
 from etcdpilot.model.reports.progress import DownloadProgress, listener, reported
 from etcdpilot.model.reports.status import MemberRow
-from etcdpilot.model.spec.cluster import Roster, RosterEntry
+from etcdpilot.model.spec.cluster_spec import Roster, RosterEntry
 from etcdpilot.model.state.observation import EtcdObservation
 from etcdpilot.model.state.recorded_state import RecordedState
 from etcdpilot.model.steps.steps import StartMembers

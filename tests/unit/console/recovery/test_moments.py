@@ -19,7 +19,7 @@ from etcdpilot.console.documents import dump
 from etcdpilot.diagnosing.database import backup_rules
 from etcdpilot.features.operator.requests import read_request
 from etcdpilot.model.moments import moment_of
-from etcdpilot.model.reports.backups import Backups
+from etcdpilot.model.reports.known_backups import Backups
 from etcdpilot.model.reports.recording_notes import Recording, StreamGap
 from etcdpilot.model.units import time_text
 

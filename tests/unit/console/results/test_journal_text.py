@@ -10,7 +10,7 @@ import click
 from etcdpilot.console.results.journal_output import journal_line
 from etcdpilot.state.directory import StateFolder
 from etcdpilot.state.journal import Journal, entries
-from etcdpilot.workflows.change.journal import ClusterHistory
+from etcdpilot.workflows.change.journal_reading import ClusterHistory
 from tests.support.states import writing
 
 

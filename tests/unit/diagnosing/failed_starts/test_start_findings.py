@@ -31,7 +31,7 @@ from etcdpilot.model.state.member_state import Port, Signs
 from etcdpilot.observing.installed.own_machine import find_own_etcds
 from etcdpilot.observing.starts.failed_starts import examine
 from etcdpilot.observing.starts.log_endings import log_report, plain_lines
-from etcdpilot.workflows.change.failed_starts import locate_member
+from etcdpilot.workflows.change.member_locations import locate_member
 from lab.support.samples.sample_wal import framed
 from tests.unit.doctor_evidence import cluster_evidence, dead, entry
 from tests.unit.start_evidence import (

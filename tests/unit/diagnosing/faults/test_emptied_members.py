@@ -8,7 +8,7 @@ import pytest
 from etcdpilot.diagnosing.faults.lost_data import data_faults
 from etcdpilot.diagnosing.member_views import member_views
 from etcdpilot.diagnosing.rules import diagnose
-from etcdpilot.etcd.errors import Denied, Failure
+from etcdpilot.etcd.call_errors import Denied, Failure
 from etcdpilot.libs.identifiers import member_id
 from etcdpilot.model.advice import Remedy
 from etcdpilot.model.errors import ClusterFailed, HostFailed
@@ -16,7 +16,7 @@ from etcdpilot.model.next_step import Repair
 from etcdpilot.model.repair_picture import Cure, Move, Seat
 from etcdpilot.model.reports.histories import histories_of
 from etcdpilot.model.reports.past_data_signs import DataStart, PastData
-from etcdpilot.model.spec.backups import BackupComparison
+from etcdpilot.model.spec.backup_settings import BackupComparison
 from etcdpilot.workflows.repair.loop import RepairLoop
 from tests.unit.data_copies import copies_of, data_copy
 from tests.unit.doctor_evidence import NO_LEADER, cluster_evidence, dead, entry, member

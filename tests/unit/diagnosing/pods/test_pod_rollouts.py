@@ -9,7 +9,7 @@ from etcdpilot.diagnosing.pods.pod_faults import advisers_of, chart_advice, need
 from etcdpilot.diagnosing.pods.pod_rollouts import going_back
 from etcdpilot.diagnosing.rules import diagnose
 from etcdpilot.model.knowledge import Known
-from etcdpilot.model.reports.pods import PodRollout
+from etcdpilot.model.reports.pod_conditions import PodRollout
 from etcdpilot.model.spec.pod_manager import InPods
 from etcdpilot.observing.starts.log_endings import log_report
 from tests.unit.doctor_evidence import NOW, SILENT, dead

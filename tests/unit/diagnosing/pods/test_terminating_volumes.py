@@ -5,12 +5,12 @@ from types import SimpleNamespace
 import pytest
 
 from etcdpilot.diagnosing.pods.pod_risks import steps_to_keep
-from etcdpilot.kube.interface import KubeForbidden
+from etcdpilot.kube.api_types import KubeForbidden
 from etcdpilot.kube.objects import is_seen_terminating
 from etcdpilot.model.advice import Remedy
-from etcdpilot.model.plans.pod_claims import claim_refusal
+from etcdpilot.model.plans.deleted_claims import claim_refusal
 from etcdpilot.model.spec.pod_manager import InPods, Kubectl, MemberVolume
-from etcdpilot.model.state.pods import DeletedClaim
+from etcdpilot.model.state.pod_state import DeletedClaim
 
 
 async def test_without_the_right_to_read_the_volume_the_user_checks_it_first():

@@ -16,15 +16,15 @@ from etcdpilot.model.etcd.answers import MemberEntry
 from etcdpilot.model.etcd.comparison import TOO_LARGE
 from etcdpilot.model.findings import HealthQuestion
 from etcdpilot.model.next_step import is_repairable
-from etcdpilot.model.reports.backups import Backups, HashCheck, HashResult
 from etcdpilot.model.reports.health_answers import Overall, Reply
+from etcdpilot.model.reports.known_backups import Backups, HashCheck, HashResult
 from etcdpilot.model.reports.past_data_signs import DataStart, Descent, PastData
-from etcdpilot.model.spec.backups import BackupComparison, BackupMark, LastBackup, LastWrite
+from etcdpilot.model.spec.backup_settings import BackupComparison, BackupMark, LastBackup, LastWrite
 from etcdpilot.model.state.locks import RunningChange
 from etcdpilot.observing.members.own_backups import MemberReach, judged_by
 from etcdpilot.state.directory import StateFolder
 from etcdpilot.workflows.doctor.past_data_probes import with_lost_mounts
-from etcdpilot.workflows.repair.advice import during_change, with_foreign_step
+from etcdpilot.workflows.repair.advised_step import during_change, with_foreign_step
 from tests.unit.data_copies import changed
 from tests.unit.diagnosing import sound_members
 from tests.unit.doctor_evidence import (

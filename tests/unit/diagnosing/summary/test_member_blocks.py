@@ -15,7 +15,7 @@ from etcdpilot.model.reports.member_blocks import (
     UnlikeSetting,
     rows_of,
 )
-from etcdpilot.workflows.change.failed_starts import locate_member
+from etcdpilot.workflows.change.member_locations import locate_member
 from tests.unit.diagnosing.sound_members import member
 from tests.unit.doctor_evidence import NOW, cluster_evidence, entry
 from tests.unit.pod_evidence import failing, in_pods, pod, reported, waiting

@@ -16,14 +16,14 @@ from etcdpilot.model.edits import EditTarget, FileEdit
 from etcdpilot.model.findings import Finding
 from etcdpilot.model.reports.client_path_results import ClientAdmission
 from etcdpilot.model.reports.evidence import NOT_ASKED, EditedStart
-from etcdpilot.model.reports.pods import Unreadiness
+from etcdpilot.model.reports.pod_conditions import Unreadiness
 from etcdpilot.model.reports.reachability import PortAccess, PortReach
 from etcdpilot.model.spec.containers import ContainerPath, Engine, Storage
 from etcdpilot.model.spec.managers import MANIFEST
 from etcdpilot.model.state.installed import HostInspection, NextStart
 from etcdpilot.observing.installed.container_members import parse_check
 from etcdpilot.rendering.static_pod_options import host_mounts
-from etcdpilot.workflows.change.failed_starts import locate_member
+from etcdpilot.workflows.change.member_locations import locate_member
 from tests.unit.diagnosing.installed_files import install, layouts
 from tests.unit.diagnosing.sound_members import DATA, member, sound
 from tests.unit.doctor_evidence import NOW, cluster_evidence, dead, managed

@@ -13,7 +13,7 @@ from hypothesis import strategies as st
 from etcdpilot.etcd import etcd_pb2 as pb
 from etcdpilot.etcd.api import range_pages
 from etcdpilot.etcd.api.range_pages import Pager
-from etcdpilot.etcd.errors import Unavailable
+from etcdpilot.etcd.call_errors import Unavailable
 from etcdpilot.etcd.keys import key_range
 
 

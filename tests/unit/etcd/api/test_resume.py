@@ -15,7 +15,7 @@ from hypothesis import strategies as st
 from etcdpilot.etcd import etcd_pb2 as pb
 from etcdpilot.etcd.api.watch import Interest, ResumePoint, Watcher
 from etcdpilot.etcd.api.watch_backlog import PORTION, WAITING_ANSWERS, WAITING_BYTES
-from etcdpilot.etcd.errors import Compacted, Unavailable
+from etcdpilot.etcd.call_errors import Compacted, Unavailable
 from etcdpilot.libs.key_value import KeyValue
 from etcdpilot.model.etcd.answers import EventType, WatchEvent
 

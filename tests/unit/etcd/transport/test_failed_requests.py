@@ -6,8 +6,8 @@ from unittest.mock import AsyncMock, Mock
 
 import pytest
 
-from etcdpilot.etcd import errors
-from etcdpilot.etcd.errors import EtcdError, Failure
+from etcdpilot.etcd import call_errors
+from etcdpilot.etcd.call_errors import EtcdError, Failure
 from etcdpilot.etcd.transport import methods
 from etcdpilot.etcd.transport.calls import Calls
 from etcdpilot.etcd.transport.failures import FailureMeaning, TryFailed, classify_failure, error_of
@@ -70,24 +70,28 @@ def test_a_tls_error_says_how_to_fix_it() -> None:
         "UNAVAILABLE",
         "any words",
         sent=False,
-        tls=errors.TlsProblem.NOT_VALID_NOW,
+        tls=call_errors.TlsProblem.NOT_VALID_NOW,
     )
     error = error_of("KV/Put", (refused,), changes_something=True)
-    assert type(error) is errors.TlsFailed and "clock" in error.remedy
+    assert type(error) is call_errors.TlsFailed and "clock" in error.remedy
 
 
 ERRORS: list[tuple[str, str, type[EtcdError]]] = [
-    ("UNAVAILABLE", REFUSED, errors.Unavailable),
-    ("UNAVAILABLE", "etcdserver: request timed out", errors.UnknownOutcome),
-    ("FAILED_PRECONDITION", "etcdserver: member ID already exist", errors.Rejected),
-    ("UNAVAILABLE", "etcdserver: unhealthy cluster", errors.NotYet),
-    ("OUT_OF_RANGE", "etcdserver: mvcc: required revision has been compacted", errors.Compacted),
-    ("NOT_FOUND", "etcdserver: requested lease not found", errors.NotFound),
-    ("FAILED_PRECONDITION", "etcdserver: user name not found", errors.NoSuchLogin),
-    ("FAILED_PRECONDITION", "etcdserver: role name not found", errors.NotFound),
-    ("PERMISSION_DENIED", "etcdserver: permission denied", errors.Denied),
-    ("RESOURCE_EXHAUSTED", "etcdserver: mvcc: database space exceeded", errors.OutOfSpace),
-    ("UNIMPLEMENTED", "unknown method", errors.Unsupported),
+    ("UNAVAILABLE", REFUSED, call_errors.Unavailable),
+    ("UNAVAILABLE", "etcdserver: request timed out", call_errors.UnknownOutcome),
+    ("FAILED_PRECONDITION", "etcdserver: member ID already exist", call_errors.Rejected),
+    ("UNAVAILABLE", "etcdserver: unhealthy cluster", call_errors.NotYet),
+    (
+        "OUT_OF_RANGE",
+        "etcdserver: mvcc: required revision has been compacted",
+        call_errors.Compacted,
+    ),
+    ("NOT_FOUND", "etcdserver: requested lease not found", call_errors.NotFound),
+    ("FAILED_PRECONDITION", "etcdserver: user name not found", call_errors.NoSuchLogin),
+    ("FAILED_PRECONDITION", "etcdserver: role name not found", call_errors.NotFound),
+    ("PERMISSION_DENIED", "etcdserver: permission denied", call_errors.Denied),
+    ("RESOURCE_EXHAUSTED", "etcdserver: mvcc: database space exceeded", call_errors.OutOfSpace),
+    ("UNIMPLEMENTED", "unknown method", call_errors.Unsupported),
 ]
 
 
@@ -106,21 +110,23 @@ def test_a_failed_write_raises_the_matching_error(
         "KV/Put",
     )
     assert text in str(error)
-    names_the_call = not issubclass(kind, errors.Denied) and kind is not errors.Unavailable
+    names_the_call = (
+        not issubclass(kind, call_errors.Denied) and kind is not call_errors.Unavailable
+    )
     assert ("KV/Put" in error.what) == names_the_call
 
 
 def test_a_read_that_times_out_is_not_reported_as_an_unknown_outcome() -> None:
     lost = (Failure("https://a:2379", "DEADLINE_EXCEEDED", "Deadline Exceeded"),)
-    assert type(error_of("KV/Range", lost, changes_something=False)) is errors.Unavailable
-    assert type(error_of("KV/Put", lost, changes_something=True)) is errors.UnknownOutcome
+    assert type(error_of("KV/Range", lost, changes_something=False)) is call_errors.Unavailable
+    assert type(error_of("KV/Put", lost, changes_something=True)) is call_errors.UnknownOutcome
 
 
 def test_a_repeated_write_may_have_been_carried_out_by_the_first_attempt() -> None:
     unanswered = Failure("https://a:2379", "UNAVAILABLE", "Socket closed")
     refused = [Failure(f"https://{host}:2379", "UNAVAILABLE", REFUSED) for host in "bca"]
     error = error_of("KV/Put", (unanswered, *refused), changes_something=True)
-    assert type(error) is errors.UnknownOutcome and error.failures == (unanswered,)
+    assert type(error) is call_errors.UnknownOutcome and error.failures == (unanswered,)
 
 
 def test_an_unavailable_cluster_is_reported_with_the_last_error_of_each_endpoint() -> None:
@@ -146,11 +152,16 @@ NO_LEASE = TryFailed(Failure("b", "NOT_FOUND", "etcdserver: requested lease not 
 @pytest.mark.parametrize(
     ("method", "first", "second", "expected"),
     [
-        (methods.PUT, "Socket closed", NO_LEASE, errors.UnknownOutcome),
-        (methods.PUT, "Socket closed", errors.Denied("Auth", "login"), errors.UnknownOutcome),
-        (methods.PUT, REFUSED, NO_LEASE, errors.NotFound),
-        (methods.RANGE, "Socket closed", NO_LEASE, errors.NotFound),
-        (methods.LEASE_REVOKE, "Socket closed", NO_LEASE, errors.NotFound),
+        (methods.PUT, "Socket closed", NO_LEASE, call_errors.UnknownOutcome),
+        (
+            methods.PUT,
+            "Socket closed",
+            call_errors.Denied("Auth", "login"),
+            call_errors.UnknownOutcome,
+        ),
+        (methods.PUT, REFUSED, NO_LEASE, call_errors.NotFound),
+        (methods.RANGE, "Socket closed", NO_LEASE, call_errors.NotFound),
+        (methods.LEASE_REVOKE, "Socket closed", NO_LEASE, call_errors.NotFound),
     ],
 )
 async def test_a_refused_retry_does_not_hide_an_unanswered_write(method, first, second, expected):

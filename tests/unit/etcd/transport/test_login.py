@@ -5,8 +5,8 @@ from types import SimpleNamespace
 
 import pytest
 
+from etcdpilot.etcd.call_errors import EtcdError, Failure
 from etcdpilot.etcd.cluster_connection import ClusterConnection
-from etcdpilot.etcd.errors import EtcdError, Failure
 from etcdpilot.etcd.transport.failures import error_of
 from etcdpilot.etcd.transport.token_login import LEARNER, MemberLogin, TokenLogin
 

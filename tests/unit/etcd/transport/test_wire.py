@@ -53,7 +53,7 @@ def test_every_method_has_the_path_of_etcd_and_only_reads_are_repeated() -> None
 
 
 def test_the_client_does_not_import_heavy_packages() -> None:
-    code = "import sys, etcdpilot.etcd.client; print(*(name.split('.')[0] for name in sys.modules))"
+    code = "import sys, etcdpilot.etcd.core_client; print(*(name.split('.')[0] for name in sys.modules))"
     done = subprocess.run([sys.executable, "-c", code], capture_output=True, text=True, check=True)
     heavy = {"pydantic", "rich", "click", "asyncssh", "cryptography", "yaml", "ruamel"}
     assert not heavy & set(done.stdout.split())

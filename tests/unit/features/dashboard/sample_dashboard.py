@@ -8,7 +8,7 @@ from typing import Any
 
 import pytest
 
-from etcdpilot.console.selecting.endpoints import ClusterOptions
+from etcdpilot.console.selecting.endpoint_selection import ClusterOptions
 from etcdpilot.features.dashboard.clusters import WatchedCluster
 from etcdpilot.features.dashboard.layout import MENU
 from etcdpilot.features.dashboard.logins_and_sessions import Logins

@@ -48,10 +48,10 @@ from etcdpilot.model.errors import HostFailed
 from etcdpilot.model.etcd.answers import EventType, WatchEvent
 from etcdpilot.model.plans.events import Done, Started
 from etcdpilot.model.plans.plans import Plan
-from etcdpilot.model.plans.runs import outline
+from etcdpilot.model.plans.run_records import outline
 from etcdpilot.model.reports.status import MemberRow, Status
 from etcdpilot.model.selection import Selection
-from etcdpilot.model.spec.files import FileSpec, Text
+from etcdpilot.model.spec.host_files import FileSpec, Text
 from etcdpilot.model.state.membership import Quorum
 from etcdpilot.model.steps.steps import RestartMember, WriteFiles
 from etcdpilot.planning.checks.proof import planned_steps

@@ -10,7 +10,7 @@ from typing import Any
 
 import pytest
 
-from etcdpilot.console.selecting.endpoints import ClusterOptions
+from etcdpilot.console.selecting.endpoint_selection import ClusterOptions
 from etcdpilot.features.dashboard.clusters import WatchedCluster
 from etcdpilot.features.dashboard.command import watched
 from etcdpilot.features.dashboard.news import News

@@ -15,12 +15,12 @@ from etcdpilot.features.dashboard.verdict_wording import quota_days
 from etcdpilot.model.errors import HostFailed
 from etcdpilot.model.findings import Finding, HealthQuestion
 from etcdpilot.model.losses import DataTrouble, LossCause
-from etcdpilot.model.reports.backups import Backups, HashCheck, HashResult
 from etcdpilot.model.reports.diagnosis import Diagnosis
 from etcdpilot.model.reports.evidence import NOT_ASKED, ClusterEvidence, MemberEvidence
 from etcdpilot.model.reports.health_answers import HealthAnswer, HealthAnswers
+from etcdpilot.model.reports.known_backups import Backups, HashCheck, HashResult
 from etcdpilot.model.reports.member_blocks import MemberBlock, ProcessReport
-from etcdpilot.model.spec.backups import LastBackup
+from etcdpilot.model.spec.backup_settings import LastBackup
 from tests.support.accessibility import shortcomings
 from tests.unit.doctor_evidence import cluster_evidence, desired
 from tests.unit.features.dashboard.sample_dashboard import NAMES, browser, cluster, status

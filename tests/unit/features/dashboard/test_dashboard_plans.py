@@ -13,7 +13,7 @@ from unittest.mock import Mock
 
 import pytest
 
-from etcdpilot.console.selecting.endpoints import ClusterOptions
+from etcdpilot.console.selecting.endpoint_selection import ClusterOptions
 from etcdpilot.features.dashboard import page_plans
 from etcdpilot.features.dashboard.actions import DashboardAction
 from etcdpilot.features.dashboard.clusters import WatchedCluster
@@ -24,7 +24,7 @@ from etcdpilot.features.dashboard.pages.plans_page import approval, run_page
 from etcdpilot.model.errors import HostFailed, Refused
 from etcdpilot.model.plans.events import Done, Started
 from etcdpilot.model.plans.plans import Plan
-from etcdpilot.model.plans.runs import outline
+from etcdpilot.model.plans.run_records import outline
 from etcdpilot.model.selection import Selection
 from etcdpilot.model.state.member_state import Standing
 from etcdpilot.model.state.membership import Membership, MemberState

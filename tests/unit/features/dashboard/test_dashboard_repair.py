@@ -32,7 +32,7 @@ from etcdpilot.model.losses import (
 )
 from etcdpilot.model.next_step import NEW_HOST, ManualTask, Question, Repair, Topic
 from etcdpilot.model.plans.plans import Plan
-from etcdpilot.model.reports.kept_copies import short_name
+from etcdpilot.model.reports.unused_data import short_name
 from etcdpilot.model.reports.way_back import by_restore
 from etcdpilot.model.selection import Selection
 from etcdpilot.model.state.generations import SettingChange

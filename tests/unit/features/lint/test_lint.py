@@ -21,7 +21,7 @@ from etcdpilot.lint.unparsed_lines import unchecked
 from etcdpilot.model.errors import Refused, SpecError
 from etcdpilot.model.etcd.etcd_options import available
 from etcdpilot.model.etcd.versions import Version
-from etcdpilot.model.spec.cluster import (
+from etcdpilot.model.spec.cluster_spec import (
     ClusterSpec,
     Discovery,
     Dns,
@@ -29,7 +29,7 @@ from etcdpilot.model.spec.cluster import (
     MemberSpec,
     ServiceStyle,
 )
-from etcdpilot.model.spec.files import Text
+from etcdpilot.model.spec.host_files import Text
 from etcdpilot.platforms.member_files import member_files
 from etcdpilot.rendering.guard import GUARD
 from etcdpilot.rendering.options import member_options

@@ -6,7 +6,7 @@ import subprocess
 import pytest
 import yaml
 
-from etcdpilot.workflows.context.resources import ETCD_CLUSTER
+from etcdpilot.workflows.context.operated_clusters import ETCD_CLUSTER
 from lab.support.paths import ROOT, cache_folder
 
 LUA = cache_folder() / "tools/lua5.1/usr/bin/lua5.1"

@@ -14,7 +14,7 @@ from click.testing import CliRunner
 from etcdpilot.cli.main import main
 from etcdpilot.features.operator.manifests import RULES
 from etcdpilot.features.operator.metrics import PREFIX
-from etcdpilot.model.spec.pods import USUAL_TOOLS
+from etcdpilot.model.spec.pod_spec import USUAL_TOOLS
 from etcdpilot.observing.pods.pod_volumes import GNU_TOOLS
 from lab.hosts.kubernetes.helm import CHART, PROGRAM, helm, needs_helm
 from lab.support.paths import ROOT

@@ -18,7 +18,7 @@ from etcdpilot.clusterfile.schema import ClusterFile
 from etcdpilot.features.operator.requests import read_request
 from etcdpilot.features.operator.workers import inherited
 from etcdpilot.model.errors import SpecError
-from etcdpilot.model.spec.cluster import ClusterSpec
+from etcdpilot.model.spec.cluster_spec import ClusterSpec
 from etcdpilot.model.spec.resources import ResourceName
 from lab.support.paths import ROOT
 

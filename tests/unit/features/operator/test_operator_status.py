@@ -22,7 +22,7 @@ from etcdpilot.features.operator.election import Leadership
 from etcdpilot.features.operator.readiness import expects_endpoints, readiness
 from etcdpilot.features.operator.requests import read_request
 from etcdpilot.features.operator.setback import Setback
-from etcdpilot.kube.interface import KubeConflict, KubeUnreachable
+from etcdpilot.kube.api_types import KubeConflict, KubeUnreachable
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import ClusterFailed, LockLost
 from etcdpilot.model.json_values import to_json

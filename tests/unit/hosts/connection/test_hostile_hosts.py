@@ -27,7 +27,7 @@ from etcdpilot.hosts.connection.login_failures import quoted, unreachable
 from etcdpilot.hosts.connection.shell import read_all
 from etcdpilot.hosts.connection.ssh_login import SshLogin
 from etcdpilot.hosts.consumer_host import ConsumerHost, ThisMachine
-from etcdpilot.hosts.interface import HostFacts
+from etcdpilot.hosts.host_interface import HostFacts
 from etcdpilot.hosts.setup import look_at_host
 from etcdpilot.hosts.ssh import SshHost
 from etcdpilot.model.errors import ClusterFailed, HostFailed

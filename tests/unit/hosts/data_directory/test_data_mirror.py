@@ -4,7 +4,7 @@ import os
 
 import pytest
 
-from etcdpilot.hosts.data_directory.data_files import HEAD, PIECE
+from etcdpilot.hosts.data_directory.copy_scripts import HEAD, PIECE
 from etcdpilot.hosts.data_directory.data_mirror import SMALL, DataMirror
 from etcdpilot.hosts.foreign.this_machine import LocalMachine
 from etcdpilot.hosts.scripts.failed_start_scripts import READ_BLOCKS

@@ -10,9 +10,9 @@ import etcdpilot
 from etcdpilot.hosts.data_directory.kept_deletion import delete_files, inspect_files
 from etcdpilot.hosts.foreign.this_machine import LocalMachine
 from etcdpilot.model.errors import HostFailed
-from etcdpilot.model.reports.kept_copies import KeptPlace
 from etcdpilot.model.reports.pruned_copies import Hold
 from etcdpilot.model.reports.starts import LogSource, MemberLocation
+from etcdpilot.model.reports.unused_data import KeptPlace
 
 WAL = "wal/0000000000000000-0000000000000000.wal"
 FILES = ("snap/db", "snap/tmp123456", WAL, "wal/0.tmp")

@@ -6,10 +6,10 @@ from pathlib import Path
 
 import pytest
 
-from etcdpilot.hosts.data_directory.data import look_at_data
+from etcdpilot.hosts.data_directory.data_state import look_at_data
 from etcdpilot.hosts.data_directory.own_data import OwnData
 from etcdpilot.hosts.foreign.this_machine import LocalMachine
-from etcdpilot.libs.snapshot.events import record_name
+from etcdpilot.libs.snapshot.event_records import record_name
 from etcdpilot.libs.snapshot.writer import write_snapshot
 from etcdpilot.model.errors import HostFailed, Refused
 from etcdpilot.model.staged_data import NewMemberData

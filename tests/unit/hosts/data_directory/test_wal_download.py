@@ -2,7 +2,7 @@
 
 import pytest
 
-from etcdpilot.hosts.data_directory.data_files import PIECE, download
+from etcdpilot.hosts.data_directory.copy_scripts import PIECE, download
 from etcdpilot.hosts.foreign.this_machine import LocalMachine
 
 

@@ -9,7 +9,7 @@ import pytest
 from etcdpilot.hosts.data_directory.wal_extent import log_end
 from etcdpilot.libs.varint import varint
 from etcdpilot.libs.wal.frames import ENTRY, STATE
-from etcdpilot.model.reports.survivors import losses
+from etcdpilot.model.reports.salvaged_copies import losses
 from etcdpilot.model.state.restore_record import LogEnd
 from lab.support.samples.sample_wal import log_of
 from tests.unit.data_copies import salvaged

@@ -6,7 +6,7 @@ from datetime import timedelta
 
 from etcdpilot.model.etcd.answers import Header, MemberEntry, MemberStatus
 from etcdpilot.model.knowledge import Known, Unknown
-from etcdpilot.model.spec.cluster import Adopted
+from etcdpilot.model.spec.cluster_spec import Adopted
 from etcdpilot.model.state.membership import Membership, MemberState
 from etcdpilot.model.state.observation import (
     DataObservation,

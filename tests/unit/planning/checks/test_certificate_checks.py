@@ -9,7 +9,7 @@ import pytest
 from etcdpilot.model.findings import Finding, Severity
 from etcdpilot.model.spec import kubeadm
 from etcdpilot.model.spec.certificates import CLIENT_AUTH, SERVER_AUTH, CertificateSpec, Purpose
-from etcdpilot.model.spec.files import (
+from etcdpilot.model.spec.host_files import (
     AuthorityBundle,
     FileObservation,
     FileSpec,

@@ -3,7 +3,7 @@
 from etcdpilot.model.consent import Consent
 from etcdpilot.model.reports.copies import as_shown
 from etcdpilot.model.reports.raft_logs import RaftLog
-from etcdpilot.planning.checks.copies import AffectedMembers
+from etcdpilot.planning.checks.copy_checks import AffectedMembers
 from etcdpilot.workflows.change.gate import until_history_is_chosen
 from tests.unit.data_copies import changed, data_copy
 from tests.unit.doctor_evidence import NOTHING_TO_DO, cluster_evidence

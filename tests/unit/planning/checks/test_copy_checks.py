@@ -15,7 +15,7 @@ from etcdpilot.model.plans.plans import Plan, Refusal
 from etcdpilot.model.reports.copies import CopyKind
 from etcdpilot.model.reports.raft_logs import RaftLog, Relation
 from etcdpilot.model.reports.starts import MemberLocation
-from etcdpilot.model.spec.cluster import HostKind
+from etcdpilot.model.spec.cluster_spec import HostKind
 from etcdpilot.model.state.installed import LogSource
 from etcdpilot.model.state.observation import ReturnedMember
 from etcdpilot.model.steps.correction_steps import RecordCorrections
@@ -28,8 +28,8 @@ from etcdpilot.model.steps.steps import (
     StartMembers,
     StopMembers,
 )
-from etcdpilot.planning.checks import copies, gate_verdict, general_checks, proof
-from etcdpilot.planning.checks.copies import AffectedMembers
+from etcdpilot.planning.checks import copy_checks, gate_verdict, general_checks, proof
+from etcdpilot.planning.checks.copy_checks import AffectedMembers
 from etcdpilot.workflows.change import gate
 from tests.unit.clusters import cluster
 from tests.unit.data_copies import copies_of, data_copy
@@ -70,7 +70,7 @@ def test_a_backup_is_newer_if_a_majority_of_its_cluster_is_behind(
 ):
     members = [copy(voters=len(revisions), highest_revision=each) for each in revisions]
     backup = copy(cluster_id=cluster_id, revision=backed_up)
-    assert copies.newer_than_quorum([backup], members) == (backup if is_newer else None)
+    assert copy_checks.newer_than_quorum([backup], members) == (backup if is_newer else None)
 
 
 @pytest.mark.parametrize(
@@ -82,7 +82,7 @@ def test_a_plan_ends_after_the_stop_of_old_members_that_may_have_a_quorum(return
     members = [
         copy(x, kind=CopyKind.RETURNED if x in NAMES[:returned] else CopyKind.MEMBER) for x in NAMES
     ]
-    cut = copies.until_old_cluster_stops(plan, members, serves=serves)
+    cut = copy_checks.until_old_cluster_stops(plan, members, serves=serves)
     assert (cut and (cut.steps, cut.continues)) == (steps and (plan.steps[:steps], True))
 
 
@@ -91,7 +91,7 @@ def test_a_plan_ends_after_the_stop_of_old_members_that_may_have_a_quorum(return
     [(True, (), True), (True, (A, B), False), (False, (B,), False)],
 )
 def test_no_second_cluster_starts_beside_one_that_serves(has_leader, set_aside, refused):
-    refusal = copies.second_cluster_refusal(
+    refusal = copy_checks.second_cluster_refusal(
         AffectedMembers(set_aside=frozenset(set_aside)), [ReturnedMember(A, "c4", has_leader)]
     )
     assert bool(refusal) == refused
@@ -108,7 +108,7 @@ def test_no_second_cluster_starts_beside_one_that_serves(has_leader, set_aside, 
     ],
 )
 def test_only_members_that_start_with_uncompared_data_are_at_stake(steps, done, starting):
-    assert copies.affected_members(plan_with(*steps), done).starting == starting
+    assert copy_checks.affected_members(plan_with(*steps), done).starting == starting
 
 
 @pytest.mark.parametrize(
@@ -269,7 +269,7 @@ async def test_the_gate_reads_only_the_data_that_matters(
 def test_giving_up_one_of_two_histories_is_a_choice():
     members = copies_of(copy(A, revision=5), copy(B, "c6", revision=5))
     for name in (A, B):
-        histories = copies.open_choice(AffectedMembers(set_aside=frozenset({name})), members)
+        histories = copy_checks.open_choice(AffectedMembers(set_aside=frozenset({name})), members)
         assert sorted([x.name for x in each] for each in histories) == [[A], [B]]
 
 

@@ -22,7 +22,7 @@ from etcdpilot.model.steps.restore_steps import (
 )
 from etcdpilot.model.steps.space_steps import CompactHistory, DefragmentMember
 from etcdpilot.model.steps.steps import MoveData, MoveDataAside, RenameData, StartMembers, Step
-from etcdpilot.planning.checks.copies import AffectedMembers, affected_members
+from etcdpilot.planning.checks.copy_checks import AffectedMembers, affected_members
 from etcdpilot.planning.checks.proof import planned_steps
 from tests.unit.planning.checks.inputs import A, inputs
 

@@ -10,7 +10,7 @@ from etcdpilot.model.etcd.answers import Alarm, AlarmType
 from etcdpilot.model.etcd.versions import Version
 from etcdpilot.model.knowledge import Known, Unknown
 from etcdpilot.model.spec.certificates import CertificateSpec, Purpose
-from etcdpilot.model.spec.files import FileObservation, FileSpec, Text
+from etcdpilot.model.spec.host_files import FileObservation, FileSpec, Text
 from etcdpilot.model.spec.issuers import installed_issuer, own_issuer
 from etcdpilot.model.state.observation import StoredData
 from etcdpilot.model.state.recorded_state import AuthorityKept, LastRun
@@ -30,7 +30,7 @@ from etcdpilot.planning.checks import (
     adopted_checks,
     data_checks,
     file_differences,
-    old_chart,
+    old_chart_checks,
     ownership_checks,
     proof,
     scattered,
@@ -500,7 +500,7 @@ def test_members_that_a_chart_needs_are_not_destroyed(listed, states, removals):
     entries = {name: SimpleNamespace(id=0xA) for name in listed}
     has_quorum = inputs(states=states).has_quorum
     state = SimpleNamespace(wanted=wanted, entries=entries, has_quorum=has_quorum)
-    advice = "".join(str(each.remedy) for each in old_chart.takeover_refusals(state))
+    advice = "".join(str(each.remedy) for each in old_chart_checks.takeover_refusals(state))
     assert re.findall(r"member remove 0*(\w+) --pods ns/db\b", advice) == removals
 
 

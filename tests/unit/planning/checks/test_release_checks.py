@@ -8,7 +8,7 @@ import pytest
 from etcdpilot.model.etcd.releases import RECOMMENDED
 from etcdpilot.model.etcd.versions import Version
 from etcdpilot.model.knowledge import Known
-from etcdpilot.model.spec.cluster import HostKind
+from etcdpilot.model.spec.cluster_spec import HostKind
 from etcdpilot.model.state.observation import StoredData
 from etcdpilot.model.state.recorded_state import LastRun
 from etcdpilot.model.steps.member_steps import AddLearner, RemoveMember

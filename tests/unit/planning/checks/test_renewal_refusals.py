@@ -2,7 +2,7 @@
 
 from etcdpilot.libs.wal.summary import EntryMark
 from etcdpilot.model.reports.raft_logs import RaftLog
-from etcdpilot.planning.checks.copies import AffectedMembers
+from etcdpilot.planning.checks.copy_checks import AffectedMembers
 from etcdpilot.planning.checks.renewals import renewal_refusal
 from tests.unit.data_copies import copies_of, data_copy
 from tests.unit.planning.checks.inputs import A, B, C

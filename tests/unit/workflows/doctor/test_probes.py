@@ -8,10 +8,10 @@ import pytest
 
 from etcdpilot.diagnosing.rules import diagnosis_of
 from etcdpilot.diagnosing.summary.status_view import status_of
-from etcdpilot.model.reports.backups import Backups
 from etcdpilot.model.reports.depth import Depth
+from etcdpilot.model.reports.known_backups import Backups
 from etcdpilot.model.reports.recording_notes import Recording
-from etcdpilot.model.spec.backups import LastCopy
+from etcdpilot.model.spec.backup_settings import LastCopy
 from etcdpilot.workflows.doctor.diagnose import needs_hosts
 from etcdpilot.workflows.doctor.probes import STAGES, merged
 from tests.unit.doctor_evidence import NOW, cluster_evidence

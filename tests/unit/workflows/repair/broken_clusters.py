@@ -24,7 +24,7 @@ from etcdpilot.model.reports.diagnosis import Diagnosis
 from etcdpilot.model.spec.managers import PLAIN
 from etcdpilot.model.state.installed import InstalledMember, LogSource
 from etcdpilot.workflows.context.cluster import Cluster
-from etcdpilot.workflows.repair.interface import Attempts
+from etcdpilot.workflows.repair.repair_interface import Attempts
 from tests.unit.data_copies import data_copy
 from tests.unit.doctor_evidence import cluster_evidence, entry
 from tests.unit.start_evidence import BAD_WAL, EMPTY, seen

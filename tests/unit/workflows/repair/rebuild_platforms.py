@@ -8,7 +8,7 @@ from unittest.mock import AsyncMock, Mock
 
 from etcdpilot.backups.plain_snapshot import BackupInput
 from etcdpilot.hosts import lock_on_host
-from etcdpilot.hosts.data_directory.disk_room import MEASURE
+from etcdpilot.hosts.data_directory.disk_usage import MEASURE
 from etcdpilot.hosts.data_directory.member_data import SEAL, MemberData
 from etcdpilot.hosts.foreign.foreign_member import ForeignMember
 from etcdpilot.hosts.foreign.this_machine import LocalMachine
@@ -24,16 +24,16 @@ from etcdpilot.model.spec.embedded_etcd import K3s
 from etcdpilot.model.spec.managers import PLAIN
 from etcdpilot.model.state.installed import InstalledMember, LogSource
 from etcdpilot.model.steps.restore_steps import SwitchToRestoredCluster
-from etcdpilot.workflows.change.failed_starts import locate_member
-from etcdpilot.workflows.repair.foreign.chart_pods import ChartMembers
-from etcdpilot.workflows.repair.foreign.containers import ContainerMembers
+from etcdpilot.workflows.change.member_locations import locate_member
+from etcdpilot.workflows.repair.foreign.chart_repair import ChartMembers
+from etcdpilot.workflows.repair.foreign.container_repair import ContainerMembers
 from etcdpilot.workflows.repair.foreign.embedded import EmbeddedMembers
 from etcdpilot.workflows.repair.foreign.foreign_members import ForeignMembers
-from etcdpilot.workflows.repair.foreign.pods import ChartRepair
-from etcdpilot.workflows.repair.foreign.services import ServiceMembers
+from etcdpilot.workflows.repair.foreign.pod_volume_repair import ChartRepair
+from etcdpilot.workflows.repair.foreign.service_repair import ServiceMembers
 from etcdpilot.workflows.repair.foreign.stopped_data import StoppedByUser, repair_stopped
-from etcdpilot.workflows.repair.interface import Attempts
 from etcdpilot.workflows.repair.rebuild import left_out_watch
+from etcdpilot.workflows.repair.repair_interface import Attempts
 from tests.support.doubles.objects_in_memory import ObjectsInMemory
 from tests.unit.start_evidence import all_down
 from tests.unit.workflows.repair.broken_clusters import cluster_of, diagnosed, fault

@@ -6,14 +6,14 @@ from unittest.mock import AsyncMock, MagicMock, Mock
 from etcdpilot.applying.volume_rejoin import VolumeRejoin
 from etcdpilot.model.errors import Refused
 from etcdpilot.model.steps.member_steps import AwaitVote
-from etcdpilot.workflows.repair.interface import Attempts, RepairRun
 from etcdpilot.workflows.repair.managed_members import ManagedMembers
 from etcdpilot.workflows.repair.moves import steps_for
-from etcdpilot.workflows.repair.next_step import next_step_of
 from etcdpilot.workflows.repair.platform_choice import foreign_platform
 from etcdpilot.workflows.repair.rebuild.left_out_watch import LeftOutWatch
 from etcdpilot.workflows.repair.rebuild.preparation import Preparation, source_chooser
 from etcdpilot.workflows.repair.rebuild.survivor_files import SurvivorFiles
+from etcdpilot.workflows.repair.repair_interface import Attempts, RepairRun
+from etcdpilot.workflows.repair.step_finder import next_step_of
 from tests.unit.workflows.repair.broken_clusters import outcome
 
 

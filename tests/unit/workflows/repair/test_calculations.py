@@ -28,8 +28,8 @@ from etcdpilot.workflows.change.peer_reach import (
     reply_refusal,
     restart_refusal,
 )
-from etcdpilot.workflows.repair.next_step import rejoining_after
-from etcdpilot.workflows.repair.space import sizes_after
+from etcdpilot.workflows.repair.space_measuring import sizes_after
+from etcdpilot.workflows.repair.step_finder import rejoining_after
 from tests.unit.tables import cases
 
 OLD, ALL = Compaction

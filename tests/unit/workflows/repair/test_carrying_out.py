@@ -12,12 +12,12 @@ from etcdpilot.model.next_step import Repair
 from etcdpilot.model.repair_picture import Cure, Move
 from etcdpilot.workflows.backup import backups
 from etcdpilot.workflows.change import execute
-from etcdpilot.workflows.change.interface import Change
-from etcdpilot.workflows.repair.dialog import RepairDialog
+from etcdpilot.workflows.change.change_interface import Change
 from etcdpilot.workflows.repair.foreign import foreign_members
 from etcdpilot.workflows.repair.foreign.foreign_members import ForeignMembers
-from etcdpilot.workflows.repair.interface import Attempts
 from etcdpilot.workflows.repair.managed_members import ManagedMembers
+from etcdpilot.workflows.repair.repair_dialog import RepairDialog
+from etcdpilot.workflows.repair.repair_interface import Attempts
 from etcdpilot.workflows.repair.report import RepairReport
 from tests.unit.doctor_evidence import DAY, NOTHING_TO_DO, NOW
 from tests.unit.start_evidence import one_down, seen

@@ -13,8 +13,8 @@ from etcdpilot.model.reports.starts import Crash, StartFault
 from etcdpilot.model.state.member_state import Standing
 from etcdpilot.planning.repair.classifier import classify
 from etcdpilot.planning.repair.faults import cause_of
-from etcdpilot.workflows.repair.interface import Attempts
-from etcdpilot.workflows.repair.next_step import blocking_disk_fault
+from etcdpilot.workflows.repair.repair_interface import Attempts
+from etcdpilot.workflows.repair.step_finder import blocking_disk_fault
 from tests.unit.data_copies import copies_of, data_copy
 from tests.unit.doctor_evidence import cluster_evidence
 from tests.unit.start_evidence import all_down, one_down, seen

@@ -5,12 +5,12 @@ from contextlib import nullcontext
 from copy import replace
 
 from etcdpilot.backups.plain_snapshot import BackupInput
-from etcdpilot.model.reports.given_up import as_sides, given_up_beside
+from etcdpilot.model.reports.given_up_histories import as_sides, given_up_beside
 from etcdpilot.model.reports.raft_logs import RaftLog, Relation
 from etcdpilot.model.reports.way_back import best_of_each_side
 from etcdpilot.model.staged_data import DataOrigin
 from etcdpilot.workflows.context.kept_copies import names_kept_copy
-from etcdpilot.workflows.repair.rebuild.in_place import is_origin, is_same_source
+from etcdpilot.workflows.repair.rebuild.rebuild_loop import is_origin, is_same_source
 from tests.unit.data_copies import changed, copies_of, data_copy
 from tests.unit.tables import cases
 from tests.unit.workflows.repair.runs import unattended

@@ -26,18 +26,18 @@ from etcdpilot.model.reports.database_room import COMPACT_ALL
 from etcdpilot.model.reports.raft_logs import RaftLog
 from etcdpilot.model.reports.reachability import LostMemberProbes
 from etcdpilot.model.state.observation import EtcdObservation
-from etcdpilot.model.state.operations import OpenOperation, OperationKind
 from etcdpilot.model.state.restore_record import Restore
+from etcdpilot.model.state.unfinished_operations import OpenOperation, OperationKind
 from etcdpilot.model.steps.steps import StopMembers
 from etcdpilot.planning.repair.cures import ChosenMove
 from etcdpilot.workflows.backup.restore_plans import RestoreOptions
 from etcdpilot.workflows.repair import managed_moves, moves
 from etcdpilot.workflows.repair.managed_members import ANY_DATA, ManagedMembers
-from etcdpilot.workflows.repair.next_step import next_step_of
 from etcdpilot.workflows.repair.state_obstacles import (
     obstacle_before_table,
     without_ca_key,
 )
+from etcdpilot.workflows.repair.step_finder import next_step_of
 from tests.unit.data_copies import changed, data_copy
 from tests.unit.doctor_evidence import NOW, SERVICE, SILENT, cluster_evidence, desired, member
 from tests.unit.planning.checks.inputs import NAMES, A, B, inputs, running, status, stopped
@@ -370,11 +370,12 @@ async def test_the_table_is_followed_only_if_its_picture_can_be_trusted(
     monkeypatch, platform, alive, expected
 ):
     monkeypatch.setattr(
-        "etcdpilot.workflows.repair.lost_hosts.probe_lost_members",
+        "etcdpilot.workflows.repair.lost_host_questions.probe_lost_members",
         AsyncMock(return_value=LostMemberProbes(alive)),
     )
     monkeypatch.setattr(
-        "etcdpilot.workflows.repair.lost_hosts.ways_forward", AsyncMock(return_value=Remedy())
+        "etcdpilot.workflows.repair.lost_host_questions.ways_forward",
+        AsyncMock(return_value=Remedy()),
     )
     assert outcome(await next_step_of(platform, None)) == expected
 

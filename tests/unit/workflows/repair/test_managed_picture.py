@@ -9,17 +9,17 @@ from etcdpilot.diagnosing.member_views import silent_hosts
 from etcdpilot.model.repair_picture import Cure, Move
 from etcdpilot.model.reports.raft_logs import Relation
 from etcdpilot.model.reports.starts import Crash, StartFault
-from etcdpilot.model.spec.cluster import HostKind
-from etcdpilot.model.spec.pods import PodsSpec
+from etcdpilot.model.spec.cluster_spec import HostKind
+from etcdpilot.model.spec.pod_spec import PodsSpec
 from etcdpilot.model.state.member_state import Standing
 from etcdpilot.model.state.observation import HostObservation, ReturnedMember
-from etcdpilot.model.state.operations import OpenOperation, OperationKind
 from etcdpilot.model.state.restore_record import Former
+from etcdpilot.model.state.unfinished_operations import OpenOperation, OperationKind
 from etcdpilot.planning.repair.member_verdicts import MemberJudge
 from etcdpilot.planning.repair.table import moves
 from etcdpilot.rendering.pods import STATEFUL_SET_FILE
-from etcdpilot.workflows.repair.interface import Attempts
 from etcdpilot.workflows.repair.managed_members import ManagedMembers
+from etcdpilot.workflows.repair.repair_interface import Attempts
 from tests.unit.data_copies import copies_of, data_copy
 from tests.unit.doctor_evidence import NOW, cluster_evidence, dead
 from tests.unit.planning.checks.inputs import (

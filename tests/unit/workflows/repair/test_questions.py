@@ -27,10 +27,10 @@ from etcdpilot.model.next_step import (
 )
 from etcdpilot.model.repair_picture import Cure, Move
 from etcdpilot.planning.repair.faults import INTERRUPTED
-from etcdpilot.workflows.change.interface import Change
-from etcdpilot.workflows.repair.interface import Attempts, RepairPlatform
+from etcdpilot.workflows.change.change_interface import Change
 from etcdpilot.workflows.repair.loop import RepairLoop
-from etcdpilot.workflows.repair.next_step import next_step_of
+from etcdpilot.workflows.repair.repair_interface import Attempts, RepairPlatform
+from etcdpilot.workflows.repair.step_finder import next_step_of
 from tests.unit.data_copies import data_copy
 from tests.unit.doctor_evidence import NO_LEADER, cluster_evidence, member
 from tests.unit.tables import cases, refused_if

@@ -3,7 +3,7 @@
 import json
 from copy import replace
 
-from etcdpilot.libs.snapshot.records import REVISION
+from etcdpilot.libs.snapshot.key_records import REVISION
 from etcdpilot.libs.wal.head import HEAD, owner
 from lab.generators.simulate.world.database import auth_in, opened
 from lab.generators.simulate.world.machine import Data

@@ -1,7 +1,7 @@
 """The admission of pods by a ResourceQuota, with the messages of the API server."""
 
-from etcdpilot.kube.interface import KubeForbidden
-from etcdpilot.model.spec.pods import amount
+from etcdpilot.kube.api_types import KubeForbidden
+from etcdpilot.model.spec.pod_spec import amount
 from lab.generators.simulate.world.kubernetes.objects import NAMESPACE, SERVER, name_of
 
 CLAIMS = "persistentvolumeclaims"

@@ -2,8 +2,8 @@
 
 from contextlib import closing, contextmanager
 
-from etcdpilot.kube.interface import ExecOutcome, KubeConflict, KubeRejected, KubeUnreachable
-from etcdpilot.model.spec.pods import DATA_LABEL
+from etcdpilot.kube.api_types import ExecOutcome, KubeConflict, KubeRejected, KubeUnreachable
+from etcdpilot.model.spec.pod_spec import DATA_LABEL
 from lab.generators.simulate.world.disk import READING, WRITING
 from lab.generators.simulate.world.host import NotSimulated, restored_data
 from lab.generators.simulate.world.kubernetes.admission import admit_claim, forbidden, why_refused

@@ -2,7 +2,7 @@
 
 from dataclasses import dataclass
 
-from etcdpilot.model.spec.pods import VOLUME_PATH
+from etcdpilot.model.spec.pod_spec import VOLUME_PATH
 from lab.generators.simulate.world.disk import Disk, is_within, rename
 from lab.generators.simulate.world.kubernetes.admission import note_refusal, why_refused
 from lab.generators.simulate.world.kubernetes.kubelet import Sandbox, claims_in

@@ -6,7 +6,7 @@ from datetime import UTC, datetime
 
 import msgspec
 
-from etcdpilot.kube.interface import KubeConflict, KubeNotFound
+from etcdpilot.kube.api_types import KubeConflict, KubeNotFound
 
 SERVER = "https://192.0.2.1:6443"
 NAMESPACE = "etcd"

@@ -13,7 +13,7 @@ from etcdpilot.backups.plain_snapshot import BackupInput
 from etcdpilot.backups.verification import snapshot_named
 from etcdpilot.console.recovery.store_selection import opened_snapshot
 from etcdpilot.console.text import printable
-from etcdpilot.etcd.client import CoreClient
+from etcdpilot.etcd.core_client import CoreClient
 from etcdpilot.features.dashboard.actions import DashboardAction
 from etcdpilot.features.dashboard.charts import bar
 from etcdpilot.features.dashboard.earlier_keys import KeyScope
@@ -33,9 +33,9 @@ from etcdpilot.features.dashboard.pieces import (
     whole,
 )
 from etcdpilot.libs.prefixes import PrefixSize, PrefixTree
+from etcdpilot.libs.snapshot.key_records import key_of, message_of
 from etcdpilot.libs.snapshot.key_table import key_table
-from etcdpilot.libs.snapshot.records import key_of, message_of
-from etcdpilot.libs.snapshot.values import Manifest
+from etcdpilot.libs.snapshot.snapshot_values import Manifest
 from etcdpilot.libs.sorted_pages import unequal
 from etcdpilot.model.advice import Command
 from etcdpilot.model.reports.database_room import prefix_name

@@ -31,7 +31,7 @@ from etcdpilot.features.dashboard.pieces import (
     when,
     whole,
 )
-from etcdpilot.libs.snapshot.values import Manifest
+from etcdpilot.libs.snapshot.snapshot_values import Manifest
 from etcdpilot.model.advice import Command
 from etcdpilot.model.errors import EtcdpilotError
 from etcdpilot.model.units import plural, size

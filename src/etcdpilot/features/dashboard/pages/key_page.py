@@ -10,7 +10,7 @@ from msgspec import Struct
 from etcdpilot.console.results.key_value_output import read
 from etcdpilot.console.text import printable
 from etcdpilot.etcd.api.txn import Aspect, Delete, If, Put
-from etcdpilot.etcd.client import CoreClient
+from etcdpilot.etcd.core_client import CoreClient
 from etcdpilot.features.dashboard.earlier_keys import KeyScope
 from etcdpilot.features.dashboard.html import Content, Html, joined, tag
 from etcdpilot.features.dashboard.key_values import (

@@ -33,7 +33,7 @@ from etcdpilot.model.advice import Command
 from etcdpilot.model.units import size
 
 if TYPE_CHECKING:
-    from etcdpilot.etcd.client import CoreClient
+    from etcdpilot.etcd.core_client import CoreClient
     from etcdpilot.features.dashboard.clusters import WatchedCluster
 
 READING = "The keys are being read…"

@@ -25,7 +25,7 @@ from etcdpilot.features.dashboard.pieces import (
 from etcdpilot.model.advice import Command
 from etcdpilot.model.knowledge import Known
 from etcdpilot.model.reports.status import MemberRow
-from etcdpilot.model.spec.cluster import ClusterSpec
+from etcdpilot.model.spec.cluster_spec import ClusterSpec
 from etcdpilot.releases.local_binaries import has_own_directory
 from etcdpilot.workflows.live.sampler import TopSample
 

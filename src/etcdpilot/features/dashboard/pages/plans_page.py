@@ -45,7 +45,7 @@ from etcdpilot.model.advice import Command, rendered
 from etcdpilot.model.errors import EtcdpilotError
 from etcdpilot.model.json_values import to_json
 from etcdpilot.model.next_step import RESTORES
-from etcdpilot.model.plans.runs import (
+from etcdpilot.model.plans.run_records import (
     OutlinedStep,
     PlanOutline,
     RecordedPlan,

@@ -33,7 +33,7 @@ from etcdpilot.model.advice import is_option, rendered
 from etcdpilot.model.errors import Refused, SpecError, StalePlanError
 from etcdpilot.model.findings import Finding
 from etcdpilot.model.next_step import NEW_HOST, REPAIR, ManualTask, Question, Repair, Topic
-from etcdpilot.model.plans.runs import outline
+from etcdpilot.model.plans.run_records import outline
 from etcdpilot.model.units import plural
 
 if TYPE_CHECKING:

@@ -42,7 +42,7 @@ from etcdpilot.model.units import size
 from etcdpilot.observing.keys.key_scan import scan
 
 if TYPE_CHECKING:
-    from etcdpilot.etcd.client import CoreClient
+    from etcdpilot.etcd.core_client import CoreClient
     from etcdpilot.features.dashboard.clusters import WatchedCluster
 
 CHEAP_BYTES = 32 * 2**20  # of a database whose keys are read without being asked for

@@ -24,26 +24,26 @@ from etcdpilot.model.repair_picture import Cure, Picture
 from etcdpilot.model.reports.database_room import roomy_quota
 from etcdpilot.model.reports.diagnosis import Diagnosis
 from etcdpilot.model.reports.disk_room import Filling, RoomDemand
-from etcdpilot.model.reports.given_up import sides_of_survivors
+from etcdpilot.model.reports.given_up_histories import sides_of_survivors
 from etcdpilot.model.reports.way_back import best_of_each_side, by_repair
 from etcdpilot.model.sentences import listed
 from etcdpilot.model.spec.embedded_etcd import Embedded, K3s
 from etcdpilot.observing.starts.failed_starts import examine
-from etcdpilot.planning.checks.copies import AffectedMembers, clearance_refusal
+from etcdpilot.planning.checks.copy_checks import AffectedMembers, clearance_refusal
 from etcdpilot.planning.repair.classifier import Wishes
 from etcdpilot.state.given_up import close_given_up, note_given_up
 from etcdpilot.state.restores import keep_fetched
 from etcdpilot.workflows.backup.survivors import SalvagedCopies
-from etcdpilot.workflows.change.failed_starts import locate_member
 from etcdpilot.workflows.change.machine_locks import volumes_locked
+from etcdpilot.workflows.change.member_locations import locate_member
 from etcdpilot.workflows.change.room import RoomRequest, room_refusals
 from etcdpilot.workflows.context.cluster import Cluster
 from etcdpilot.workflows.context.kept_copies import SET_ASIDE_FOLDER
 from etcdpilot.workflows.repair.foreign.foreign_members import ForeignMembers
 from etcdpilot.workflows.repair.foreign.stopped_data import has_active_unit
-from etcdpilot.workflows.repair.interface import Attempts, RepairRun
 from etcdpilot.workflows.repair.rebuild.preparation import Choice, preparing
 from etcdpilot.workflows.repair.rebuild.site import EMBEDDED, RebuildSite
+from etcdpilot.workflows.repair.repair_interface import Attempts, RepairRun
 from etcdpilot.workflows.repair.report import RepairReport
 
 # $1 the name of a file that was sent.

@@ -17,7 +17,7 @@ from etcdpilot.model.state.installed import InstalledMember
 from etcdpilot.observing.installed.edited_members import after_edits
 from etcdpilot.planning.repair.faults import WITHOUT_CAUSE
 from etcdpilot.workflows.repair.guesses import question_about_guess
-from etcdpilot.workflows.repair.next_step import ABOUT_HISTORIES
+from etcdpilot.workflows.repair.step_finder import ABOUT_HISTORIES
 
 JOINING_OPTIONS = {"initial-cluster", "initial-cluster-state"}
 

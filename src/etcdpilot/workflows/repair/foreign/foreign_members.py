@@ -63,11 +63,11 @@ from etcdpilot.observing.members.leaderless import is_leaderless_minority
 from etcdpilot.observing.members.member_evidence import look_at_members
 from etcdpilot.planning.repair.faults import INTERRUPTED, denials_in, have_all_moved
 from etcdpilot.planning.repair.member_verdicts import PlatformFacts
-from etcdpilot.workflows.change.interface import Change
+from etcdpilot.workflows.change.change_interface import Change
 from etcdpilot.workflows.change.plan_loop import plan_if_allowed, require_no_refusals
 from etcdpilot.workflows.context.cluster import Cluster
 from etcdpilot.workflows.context.external import open_endpoints
-from etcdpilot.workflows.members.in_place import (
+from etcdpilot.workflows.members.edits_in_place import (
     change_for,
     correct_in_place,
     open_installed,
@@ -87,11 +87,11 @@ from etcdpilot.workflows.repair.foreign.foreign_edits import (
     without_joining_options,
 )
 from etcdpilot.workflows.repair.guesses import wording_of
-from etcdpilot.workflows.repair.interface import Attempts, RepairPlatform, RepairRun
-from etcdpilot.workflows.repair.lost_hosts import probed_external
+from etcdpilot.workflows.repair.lost_host_questions import probed_external
 from etcdpilot.workflows.repair.moves import change_of, mending
-from etcdpilot.workflows.repair.next_step import repairs_in
 from etcdpilot.workflows.repair.rebuild.site import MemberSupervisor, RebuildSite, Rules
+from etcdpilot.workflows.repair.repair_interface import Attempts, RepairPlatform, RepairRun
+from etcdpilot.workflows.repair.step_finder import repairs_in
 
 OF_CERTIFICATES = (
     TLS_PREFIX,

@@ -13,7 +13,7 @@ from etcdpilot.model.state.adoptable import hosts_of
 from etcdpilot.model.state.installed import InstalledMember
 from etcdpilot.observing.installed.adoptable_members import members_on
 from etcdpilot.workflows.members.adopt_cluster import logged_in, logins_of
-from etcdpilot.workflows.repair.interface import RepairRun
+from etcdpilot.workflows.repair.repair_interface import RepairRun
 
 LOGIN_SECONDS = 8.0
 

@@ -10,7 +10,7 @@ from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import Refused
 from etcdpilot.model.spec.other_managers import Supervisord
 from etcdpilot.model.state.installed import InstalledMember
-from etcdpilot.workflows.change.failed_starts import locate_member
+from etcdpilot.workflows.change.member_locations import locate_member
 
 EXIT_SECONDS = 15  # for an etcd whose wrapper has ended before it
 # etcd locks its database, whoever has started it.

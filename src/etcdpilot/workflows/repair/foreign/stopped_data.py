@@ -23,7 +23,7 @@ from etcdpilot.model.repair_picture import (
     Seat,
     ServiceState,
 )
-from etcdpilot.model.reports.kept_copies import short_name
+from etcdpilot.model.reports.unused_data import short_name
 from etcdpilot.model.reports.way_back import WayBack
 from etcdpilot.model.spec.embedded_etcd import Embedded
 from etcdpilot.model.state.installed import InstalledMember
@@ -33,10 +33,10 @@ from etcdpilot.planning.repair.table import moves
 from etcdpilot.workflows.backup.salvage import not_in_use
 from etcdpilot.workflows.backup.survivors import SalvagedCopies
 from etcdpilot.workflows.change.machine_locks import volumes_locked
-from etcdpilot.workflows.repair.interface import RepairRun
-from etcdpilot.workflows.repair.rebuild.in_place import rebuild_in_place
 from etcdpilot.workflows.repair.rebuild.preparation import Choice
+from etcdpilot.workflows.repair.rebuild.rebuild_loop import rebuild_in_place
 from etcdpilot.workflows.repair.rebuild.site import DIRECTORY, PeerUrls, RebuildSite
+from etcdpilot.workflows.repair.repair_interface import RepairRun
 
 QUIET_SECONDS = 20  # longer than the usual pauses between restarts
 UNIT_STATE = 'systemctl is-active -- "$1" || :'

@@ -41,12 +41,12 @@ from etcdpilot.planning.commands.external_member_plans import with_newcomer
 from etcdpilot.planning.repair.faults import FULL
 from etcdpilot.planning.repair.volumes import VolumeJoiner, volume_plan
 from etcdpilot.state.directory import LockedState
-from etcdpilot.workflows.change.interface import Change, Goal
+from etcdpilot.workflows.change.change_interface import Change, Goal
 from etcdpilot.workflows.change.machine_locks import volumes_locked
 from etcdpilot.workflows.change.planning_input import look
 from etcdpilot.workflows.context.cluster_context import ClusterContext
 from etcdpilot.workflows.repair.foreign.foreign_members import ForeignMembers
-from etcdpilot.workflows.repair.interface import RepairRun
+from etcdpilot.workflows.repair.repair_interface import RepairRun
 
 UNKEPT_DATA = (EPHEMERAL_DATA, NO_PERSISTENT_VOLUME)
 VOLUME_CODES = {Topic.HISTORY: SPLIT_BRAIN, Topic.DATA_LOSS: WOULD_LOSE_WRITES}

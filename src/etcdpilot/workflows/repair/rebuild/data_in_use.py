@@ -13,7 +13,7 @@ from etcdpilot.model.state.installed import InstalledMember, LogSource
 from etcdpilot.observing.installed.finder import next_containers
 from etcdpilot.observing.installed.unmanaged import search_disks
 from etcdpilot.observing.starts.failed_starts import examine
-from etcdpilot.workflows.change.failed_starts import locate_member
+from etcdpilot.workflows.change.member_locations import locate_member
 from etcdpilot.workflows.repair.rebuild.site import RebuildSite
 
 # $1 the database that a member has used, $2 the one that its files name.

@@ -18,7 +18,7 @@ from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.code_names import NO_WAY_BACK
 from etcdpilot.model.errors import Refused
 from etcdpilot.model.losses import CopyOrigin, LossReport
-from etcdpilot.model.reports.kept_copies import split_name
+from etcdpilot.model.reports.unused_data import split_name
 from etcdpilot.model.sentences import listed
 from etcdpilot.model.state.rebuild_record import WrittenCluster
 from etcdpilot.workflows.backup.source_choice import ChosenSource

@@ -18,7 +18,7 @@ from etcdpilot.model.addresses import MemberUrl, is_own_machine
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.reports.reachability import LostMemberProbes
 from etcdpilot.observing.probes.from_hosts import KNOCK_SECONDS, look_from
-from etcdpilot.workflows.repair.lost_hosts import ALL_HOSTS
+from etcdpilot.workflows.repair.lost_host_questions import ALL_HOSTS
 from etcdpilot.workflows.repair.rebuild.site import RebuildSite
 
 LAST_KNOCK_SECONDS = 0.5

@@ -32,12 +32,10 @@ from etcdpilot.planning.checks.new_data import check_new_data, quota_to_set
 from etcdpilot.planning.commands.restore_warnings import replacement_warning, way_to_missing_keys
 from etcdpilot.workflows.backup.source_choice import SourceChooser
 from etcdpilot.workflows.backup.survivors import SalvagedCopies
-from etcdpilot.workflows.repair.interface import RepairRun
-from etcdpilot.workflows.repair.next_step import late_question
-from etcdpilot.workflows.repair.rebuild.files import Disks, NewCluster
 from etcdpilot.workflows.repair.rebuild.kept_files import FilesToPutBack, files_to_put_back
 from etcdpilot.workflows.repair.rebuild.left_out_watch import LeftOutWatch
-from etcdpilot.workflows.repair.rebuild.new_cluster import (
+from etcdpilot.workflows.repair.rebuild.rebuild_files import Disks, NewCluster
+from etcdpilot.workflows.repair.rebuild.rebuilt_cluster import (
     AGAIN,
     first_revision,
     known_release,
@@ -49,6 +47,8 @@ from etcdpilot.workflows.repair.rebuild.new_cluster import (
 )
 from etcdpilot.workflows.repair.rebuild.site import RebuildSite
 from etcdpilot.workflows.repair.rebuild.survivor_files import SurvivorFiles
+from etcdpilot.workflows.repair.repair_interface import RepairRun
+from etcdpilot.workflows.repair.step_finder import late_question
 
 DELETE_HISTORY = ("--delete-history",)
 WITHOUT_MATES = "The kept copy is of a cluster with {}. A rebuild does not bring that cluster back."

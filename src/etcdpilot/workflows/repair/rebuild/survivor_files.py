@@ -28,15 +28,18 @@ from etcdpilot.workflows.context.copy_sites import CopySite
 from etcdpilot.workflows.context.external import open_members
 from etcdpilot.workflows.context.inventory import Inventory
 from etcdpilot.workflows.context.loss_survey import LossSurvey
-from etcdpilot.workflows.context.member_snapshots import add_member_snapshots, installed_places
+from etcdpilot.workflows.context.member_snapshot_search import (
+    add_member_snapshots,
+    installed_places,
+)
 from etcdpilot.workflows.context.stored_copies import add_folder
-from etcdpilot.workflows.repair.interface import RepairRun
 from etcdpilot.workflows.repair.rebuild.data_in_use import require_data_in_use
-from etcdpilot.workflows.repair.rebuild.new_cluster import (
+from etcdpilot.workflows.repair.rebuild.rebuilt_cluster import (
     AGAIN,
     require_one_cluster,
 )
 from etcdpilot.workflows.repair.rebuild.site import RebuildSite
+from etcdpilot.workflows.repair.repair_interface import RepairRun
 
 
 @dataclass

@@ -17,11 +17,11 @@ from etcdpilot.model.staged_data import SwapState
 from etcdpilot.model.state.installed import HostInspection
 from etcdpilot.planning.repair.classifier import with_wishes
 from etcdpilot.workflows.repair.foreign import foreign_members, volume_members
-from etcdpilot.workflows.repair.foreign.containers import ContainerMembers, volumes_of
-from etcdpilot.workflows.repair.interface import Attempts
+from etcdpilot.workflows.repair.foreign.container_repair import ContainerMembers, volumes_of
 from etcdpilot.workflows.repair.moves import steps_for
 from etcdpilot.workflows.repair.platform_choice import foreign_platform
 from etcdpilot.workflows.repair.rebuild.site import PeerUrls
+from etcdpilot.workflows.repair.repair_interface import Attempts
 from tests.unit.doctor_evidence import NO_LEADER, cluster_evidence, dead, member
 from tests.unit.start_evidence import all_down, one_down, seen
 from tests.unit.tables import cases
@@ -52,7 +52,7 @@ async def containers(evidence, *findings, attempts=None, stamp="", run=None):
     diagnosis = diagnosed(evidence, *findings)
     states = {"m1": SwapState((), stamp, bool(stamp), False)}
     with patch(
-        "etcdpilot.workflows.repair.foreign.containers.look", AsyncMock(return_value=states)
+        "etcdpilot.workflows.repair.foreign.container_repair.look", AsyncMock(return_value=states)
     ):
         platform = await foreign_platform(
             cluster_of(evidence), diagnosis, attempts or Attempts(), run

@@ -7,7 +7,7 @@ from unittest.mock import AsyncMock, Mock
 
 import pytest
 
-from etcdpilot.applying.corrections import restart_or_roll_back
+from etcdpilot.applying.correcting_members import restart_or_roll_back
 from etcdpilot.diagnosing.rules import diagnosis_of
 from etcdpilot.hosts.scripts.failed_start_scripts import READ_LOG
 from etcdpilot.model.advice import Remedy

@@ -12,8 +12,8 @@ from etcdpilot.model.next_step import Repair
 from etcdpilot.model.repair_picture import Cure, Move
 from etcdpilot.model.spec.embedded_etcd import K0s, K3s, Rke2
 from etcdpilot.workflows.repair.foreign.embedded import EmbeddedMembers
-from etcdpilot.workflows.repair.interface import Attempts
 from etcdpilot.workflows.repair.rebuild.preparation import Preparation
+from etcdpilot.workflows.repair.repair_interface import Attempts
 from tests.unit.data_copies import salvaged
 from tests.unit.start_evidence import all_down, one_down, seen
 from tests.unit.tables import cases, refused_if

@@ -7,7 +7,7 @@ from etcdpilot.model.repair_picture import Cure, HostState
 from etcdpilot.model.reports.raft_logs import Relation
 from etcdpilot.model.spec.embedded_etcd import K3s
 from etcdpilot.planning.repair.classifier import classify
-from etcdpilot.workflows.repair.interface import Attempts
+from etcdpilot.workflows.repair.repair_interface import Attempts
 from tests.unit.data_copies import data_copy
 from tests.unit.doctor_evidence import NO_LEADER, cluster_evidence, dead, member
 from tests.unit.start_evidence import all_down, one_down, seen

@@ -22,11 +22,11 @@ from etcdpilot.model.spec.containers import Engine
 from etcdpilot.model.spec.embedded_etcd import K3s
 from etcdpilot.model.spec.managers import Kubeadm, Manager
 from etcdpilot.planning.repair.table import correcting
-from etcdpilot.workflows.change.failed_starts import locate_member
+from etcdpilot.workflows.change.member_locations import locate_member
 from etcdpilot.workflows.repair.foreign import foreign_certificates, foreign_members
 from etcdpilot.workflows.repair.foreign.foreign_members import ForeignMembers
-from etcdpilot.workflows.repair.interface import Attempts
-from etcdpilot.workflows.repair.next_step import answers_in
+from etcdpilot.workflows.repair.repair_interface import Attempts
+from etcdpilot.workflows.repair.step_finder import answers_in
 from tests.unit.data_copies import copies_of
 from tests.unit.doctor_evidence import cluster_evidence, dead, entry
 from tests.unit.start_evidence import all_down, one_down, seen
@@ -59,7 +59,7 @@ def probe(monkeypatch):
     """Accept each plan, and let no host reach a silent member."""
     monkeypatch.setattr(ForeignMembers, "would_help", AsyncMock(return_value=True))
     probe = AsyncMock(return_value=LostMemberProbes())
-    monkeypatch.setattr("etcdpilot.workflows.repair.lost_hosts.look_from", probe)
+    monkeypatch.setattr("etcdpilot.workflows.repair.lost_host_questions.look_from", probe)
     return probe
 
 

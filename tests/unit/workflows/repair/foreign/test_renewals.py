@@ -8,7 +8,7 @@ import pytest
 from cryptography import x509
 from cryptography.hazmat.primitives.hashes import SHA256
 
-from etcdpilot.applying import corrections
+from etcdpilot.applying import correcting_members
 from etcdpilot.diagnosing.wording.option_edits import target_of
 from etcdpilot.hosts.foreign.foreign_member import ForeignMember
 from etcdpilot.model.advice import Remedy
@@ -22,7 +22,7 @@ from etcdpilot.pki.certificate_parser import pem, read_certificate
 from etcdpilot.workflows.members import correction_plans
 from etcdpilot.workflows.repair.foreign.foreign_certificates import renewal_of
 from etcdpilot.workflows.repair.foreign.foreign_members import ForeignMembers
-from etcdpilot.workflows.repair.interface import Attempts
+from etcdpilot.workflows.repair.repair_interface import Attempts
 from lab.generators.broken.certificates import CA, ca_pem, key_of, key_pem, leaf_pem
 from tests.support.redating import redated
 from tests.unit.diagnosing.installed_files import install
@@ -131,9 +131,9 @@ async def test_a_rolling_restart_goes_on_only_when_the_member_serves(monkeypatch
     serving = seen(1, '{"level":"info","msg":"ready to serve client requests"}')
     examine = AsyncMock(side_effect=[seen(1), serving])
     monkeypatch.setattr(failed_starts, "examine", examine)
-    monkeypatch.setattr(corrections, "restart", AsyncMock(return_value=""))
+    monkeypatch.setattr(correcting_members, "restart", AsyncMock(return_value=""))
     running = AsyncMock(installed=installed(1), process=AsyncMock(side_effect=processes))
-    monkeypatch.setattr(corrections, "member_of", lambda *_: running)
+    monkeypatch.setattr(correcting_members, "member_of", lambda *_: running)
     target = target_of(running.installed)
     edit = CertificateEdit(target, "/pki/ca.crt", "old", "new", is_authority=True)
     correction = MemberCorrection(target, (edit,), "now", "/data", "/wal", "m1")
@@ -143,7 +143,7 @@ async def test_a_rolling_restart_goes_on_only_when_the_member_serves(monkeypatch
     step = CorrectMembers(("m1",), (correction,), is_rolling=True)
     if looks is None:
         with pytest.raises(ClusterFailed, match="Could not start"):
-            await corrections.restart_or_roll_back(step, context)
+            await correcting_members.restart_or_roll_back(step, context)
     else:
-        await corrections.restart_or_roll_back(step, context)
+        await correcting_members.restart_or_roll_back(step, context)
         assert examine.await_count == looks

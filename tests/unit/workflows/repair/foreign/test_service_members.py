@@ -20,7 +20,7 @@ from etcdpilot.workflows.doctor import earlier_repairs
 from etcdpilot.workflows.repair.foreign.foreign_certificates import MemberLeaf, Renewal
 from etcdpilot.workflows.repair.foreign.foreign_members import ForeignMembers
 from etcdpilot.workflows.repair.foreign.other_hosts import were_founded_together
-from etcdpilot.workflows.repair.interface import Attempts
+from etcdpilot.workflows.repair.repair_interface import Attempts
 from tests.unit.data_copies import data_copy
 from tests.unit.doctor_evidence import cluster_evidence, entry
 from tests.unit.start_evidence import all_down, seen
@@ -43,7 +43,7 @@ TWO_LOST = (seen(1), seen(2, data=DAMAGED), seen(3, data=DAMAGED))
 def probe(monkeypatch):
     monkeypatch.setattr(ForeignMembers, "would_help", AsyncMock(return_value=True))
     probe = AsyncMock(return_value=LostMemberProbes())
-    monkeypatch.setattr("etcdpilot.workflows.repair.lost_hosts.look_from", probe)
+    monkeypatch.setattr("etcdpilot.workflows.repair.lost_host_questions.look_from", probe)
     return probe
 
 
@@ -90,7 +90,7 @@ async def test_new_hosts_are_only_for_members_that_a_rebuild_has_left_out(monkey
     assert (await look(evidence, run=run))[1] is None
     record = RebuildRecord("c1", (), {"m3": "", "m4": ""})
     monkeypatch.setattr(
-        "etcdpilot.workflows.repair.foreign.services.rebuild_record_of", lambda _: record
+        "etcdpilot.workflows.repair.foreign.service_repair.rebuild_record_of", lambda _: record
     )
     _, step = await look(evidence, run=run)
     assert [each.verb for each in step.remedy.commands] == ["adopt", "member add"]
@@ -215,7 +215,7 @@ async def test_neither_an_empty_member_nor_a_stale_record_makes_an_old_member(mo
 async def test_a_member_that_awaits_its_swap_has_not_returned(monkeypatch, second, expected):
     states = {"m1": SwapState((), "stamp", True, True), "m2": second}
     monkeypatch.setattr(
-        "etcdpilot.workflows.repair.foreign.services.look", AsyncMock(return_value=states)
+        "etcdpilot.workflows.repair.foreign.service_repair.look", AsyncMock(return_value=states)
     )
     evidence = replace(await after_rebuild(monkeypatch, {}), installed=three(files=[STAGING]))
     _, step = await look(evidence)

@@ -17,8 +17,8 @@ from etcdpilot.model.next_step import Means, Repair
 from etcdpilot.model.spec.other_managers import Supervisord
 from etcdpilot.model.state.installed import FileRole, StartFile
 from etcdpilot.workflows.members import correction_plans
-from etcdpilot.workflows.repair.foreign.services import ServiceMembers
-from etcdpilot.workflows.repair.interface import Attempts
+from etcdpilot.workflows.repair.foreign.service_repair import ServiceMembers
+from etcdpilot.workflows.repair.repair_interface import Attempts
 from tests.unit.doctor_evidence import cluster_evidence
 from tests.unit.planning.checks.inputs import inputs
 from tests.unit.start_evidence import one_down, seen

@@ -10,7 +10,7 @@ import pytest
 
 from etcdpilot.hosts.data_directory import member_data
 from etcdpilot.hosts.data_directory.member_data import BLOCKER
-from etcdpilot.kube.interface import LEASE
+from etcdpilot.kube.api_types import LEASE
 from etcdpilot.libs.snapshot.writer import write_snapshot
 from etcdpilot.model.advice import Command
 from etcdpilot.model.errors import (
@@ -28,7 +28,7 @@ from etcdpilot.state.lease import ClusterLease
 from etcdpilot.state.named_object import NamedObject
 from etcdpilot.workflows.backup import member_salvage
 from etcdpilot.workflows.context.cluster import Cluster
-from etcdpilot.workflows.repair.rebuild import clients, site
+from etcdpilot.workflows.repair.rebuild import rebuild_clients, site
 from tests.simulation import own_guards
 from tests.unit.data_copies import data_copy
 from tests.unit.workflows.repair.rebuild_platforms import (
@@ -156,7 +156,7 @@ async def v2_keys(broken):
     export = Mock(content=b"v2", **{"copy.keys": 1})
     broken.monkeypatch.setattr(member_salvage, "v2_keys_of_copy", Mock(return_value=1))
     broken.monkeypatch.setattr(Cluster, "open", lambda _: nullcontext(Mock()))
-    broken.monkeypatch.setattr(clients, "export_v2", AsyncMock(return_value=export))
+    broken.monkeypatch.setattr(rebuild_clients, "export_v2", AsyncMock(return_value=export))
     await broken.rebuild(ALL_OPTIONS)
     (file,) = broken.folder.rglob("v2-keys-*")
     assert file.read_bytes() == b"v2" and str(file) in broken.told

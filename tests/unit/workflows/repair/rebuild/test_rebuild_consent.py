@@ -24,8 +24,8 @@ from etcdpilot.model.state.restore_record import LogEnd, RestoreSource
 from etcdpilot.workflows.backup import source_choice
 from etcdpilot.workflows.backup.survivors import SalvagedCopies
 from etcdpilot.workflows.context.inventory import Inventory
-from etcdpilot.workflows.repair.rebuild import files, survivor_files
-from etcdpilot.workflows.repair.rebuild.new_cluster import entry_of
+from etcdpilot.workflows.repair.rebuild import rebuild_files, survivor_files
+from etcdpilot.workflows.repair.rebuild.rebuilt_cluster import entry_of
 from etcdpilot.workflows.repair.rebuild.site import CHART, CONTAINERS, DIRECTORY, RebuildSite
 from tests.unit.data_copies import changed, copies_of, data_copy, salvaged
 from tests.unit.doctor_evidence import ENTRIES, entry
@@ -94,7 +94,7 @@ def probe(monkeypatch):
 @pytest.fixture
 def change_for(monkeypatch, tmp_path, probe):
     monkeypatch.setattr(source_choice, "verify_source", AsyncMock(return_value=BACKUP))
-    monkeypatch.setattr(files.Disks, "require_room_for", AsyncMock())
+    monkeypatch.setattr(rebuild_files.Disks, "require_room_for", AsyncMock())
 
     def build(disks, run, **answer):
         monkeypatch.setattr(survivor_files, "salvage_copies", disks.salvage)

@@ -32,7 +32,7 @@ from etcdpilot.workflows.backup.survivors import (
 )
 from etcdpilot.workflows.change.machine_locks import volumes_locked
 from etcdpilot.workflows.context.inventory import Inventory
-from etcdpilot.workflows.repair.rebuild.in_place import rebuild_in_place
+from etcdpilot.workflows.repair.rebuild.rebuild_loop import rebuild_in_place
 from etcdpilot.workflows.repair.rebuild.site import CONTAINERS, RebuildSite
 from tests.unit.tables import cases
 from tests.unit.workflows.repair.runs import unattended

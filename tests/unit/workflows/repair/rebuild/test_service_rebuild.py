@@ -32,7 +32,7 @@ from etcdpilot.model.state.rebuild_record import has_joined_as
 from etcdpilot.workflows.change.machine_locks import machines_locked
 from etcdpilot.workflows.repair.foreign import service_supervisor
 from etcdpilot.workflows.repair.foreign.service_supervisor import ServiceSupervisor
-from etcdpilot.workflows.repair.rebuild import clients
+from etcdpilot.workflows.repair.rebuild import rebuild_clients
 from tests.unit.start_evidence import seen
 from tests.unit.workflows import stopped_members
 from tests.unit.workflows.repair.broken_clusters import Host
@@ -64,7 +64,7 @@ def node(tmp_path, monkeypatch):
     monkeypatch.setattr(ControlPlanes, "stop", lambda _: note("stop"))
     monkeypatch.setattr(ControlPlanes, "start", lambda _: note("start"))
     monkeypatch.setattr(ControlPlanes, "wait", AsyncMock(return_value=""))
-    monkeypatch.setattr(clients, "wait_for_new_cluster", AsyncMock())
+    monkeypatch.setattr(rebuild_clients, "wait_for_new_cluster", AsyncMock())
     return site
 
 
@@ -77,7 +77,7 @@ async def test_the_control_plane_is_down_throughout(node):
 
 
 async def test_no_control_plane_starts_beside_unverified_data(node):
-    clients.wait_for_new_cluster.side_effect = [ClusterFailed("No quorum."), None]
+    rebuild_clients.wait_for_new_cluster.side_effect = [ClusterFailed("No quorum."), None]
     with pytest.raises(ClusterFailed):
         await node.rebuild(WITHOUT_NEW)
     assert "start control plane" not in node.notes
