@@ -12,7 +12,6 @@ import subprocess
 import sys
 import typing
 from collections import Counter
-from collections import Counter
 from pathlib import Path
 
 import click
