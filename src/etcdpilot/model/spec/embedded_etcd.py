@@ -3,6 +3,7 @@
 import posixpath
 import re
 from collections.abc import Mapping
+from copy import replace
 from dataclasses import dataclass, field
 
 from etcdpilot.model.advice import Act, Command, Placeholder, Remedy, Word, instruct
@@ -334,23 +335,20 @@ class K3s(Embedded):
         data, disk = f"{self.database}/etcd", f"{self.database}/etcd-disk"
         old, restored = f"{disk}/member", (f"{data}/member", f"{data}/name")
         move_link = Command.shell("mv -T {} {}", data, disk).doing(Act.SET_ASIDE)
-        prepare = Command.shell("mountpoint {} && mkdir -p {}", data, disk)
+        prepare = Command.shell("mkdir -p {}", disk)
         before = Remedy(
             f"If {data} is a link or a mount point there, the reset cannot replace it. Move that aside:",
-            Command.shell("test -L {}", data).then(move_link).plus("&& mkdir {}", data),
-            prepare.then(moving_mount(data, disk)),
+            only_if("test -L", data, move_link.plus("&& mkdir {}", data)),
+            only_if("mountpoint -q", data, prepare.then(moving_mount(data, disk))),
         )
         rename = setting_aside(old)
         fill = Command.shell("mv {} {}", restored, disk).doing(Act.SET_ASIDE)
         return_link = Command.shell("mv -T {} {}", disk, data).doing(Act.SET_ASIDE)
         after = Remedy(
-            Command.shell("test ! -e {} || {}", old, rename.words).doing(Act.SET_ASIDE),
+            only_if("test -e", old, rename),
             Command.shell("rm -f {}/tombstone {}/config", disk, disk),
-            Command.shell("test -L {}", disk)
-            .then(fill)
-            .then(setting_aside(data))
-            .then(return_link),
-            Command.shell("mountpoint {}", disk).then(fill).then(moving_mount(disk, data)),
+            only_if("test -L", disk, fill.then(setting_aside(data)).then(return_link)),
+            only_if("mountpoint -q", disk, fill.then(moving_mount(disk, data))),
         )
         return before, after
 
@@ -575,6 +573,12 @@ class K0s(Embedded):
 def moving_mount(source: str, target: str) -> Command:
     """`mount --move` is refused below a shared mount, as systemd makes them all."""
     return Command.shell("mount --bind {} {} && umount {}", source, target, source)
+
+
+def only_if(test: str, path: str, command: Command) -> Command:
+    """Run a command only if the path passes this test. A line that is skipped does not fail."""
+    line = Command.shell("if {} {} ; then {} ; fi", test.split(), path, command.words)
+    return replace(line, actions=command.actions)
 
 
 def node_of(member: Word) -> Word:

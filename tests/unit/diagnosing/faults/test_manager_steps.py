@@ -291,7 +291,8 @@ def test_the_printed_restore_leaves_the_data_on_its_own_disk(kind, tmp_path):
     (disk / "tombstone").touch()
     steps = str(manager.restore_of("/snapshot", "h1", has_others=False)).splitlines()
     lines = [f"db={manager.database}", RESET, DISKS[kind], 'set -- "$db/etcd"']
-    lines += [f"{{ {IS_ELSEWHERE}; }} >found", *(x for x in steps if x.startswith(" "))]
+    lines += [f"{{ {IS_ELSEWHERE}; }} >found"]
+    lines += [f"{line} || exit 1" for line in steps if line.startswith(" ")]  # none may fail
     subprocess.run([*apart, "sh", "-c", "\n".join(lines)], cwd=tmp_path, check=True)
     assert bool((tmp_path / "found").read_text()) == (kind != "neither")
     if kind != "neither":
