@@ -293,9 +293,14 @@ def test_no_renewal_connects_a_majority_with_older_disks(three_hosts, tmp_path):
     for host in older:
         host.run(f"rm -r {data}; mv /root/image {data}")
     site.start()
-    said = site.repair(code=1)
+    said = site.repair(code=3)
     assert "node02 and node03 run without some writes" in said
     assert all(re.search(rf"On {x.address}:\n +systemctl stop etcd", said) for x in older)
+
+    assert said.rstrip().endswith("--member node01")
+    site.repair("--member", "node01")
+    site.assert_whole()
+    assert "write" in site.run("kv", "get", "later", *selecting(older)).stdout
 
 
 @only_long

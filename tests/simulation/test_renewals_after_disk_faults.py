@@ -1,7 +1,10 @@
 """Two members run with older disks, and only expired certificates keep them from an election."""
 
+import math
+
 from lab.generators.simulate.drawing import Action
 from lab.generators.simulate.sequence import act
+from lab.generators.simulate.world.probes import FailedProbe
 from tests.simulation.story_steps import must, wait
 
 
@@ -37,3 +40,18 @@ def test_no_renewal_lets_them_elect_a_leader_and_the_advice_keeps_the_newer_data
     assert "repair --yes --member etcd-0" in must(user, "repair --yes", 3)
     assert "rebuilt and verified" in user.type("repair --yes --member etcd-0").text
     assert set(newest) <= set(keys_of(user))
+
+
+def test_no_renewal_trusts_a_reading_that_has_failed(begin):
+    user, _ = kept_apart(begin)
+    user.world.failed_probe = FailedProbe("reading its data", user.members[0]["host"], math.inf)
+    for command in ("pki rescue", "repair --yes"):
+        result = user.type(command)
+        user.world.settle()
+        assert user.world.leader is None, result.text
+        assert "The data of etcd-0 could not be read" in result.text
+        assert "--accept-data-loss" in result.text
+
+    user.type("repair --yes --accept-data-loss")
+    user.world.settle()
+    assert user.world.leader is not None

@@ -352,7 +352,7 @@ def with_copies_kept(
     """Copy the data that could not be compared before it starts, and name what cannot be copied.
 
     Without a quorum, a start also endangers the members that run and wait for one. If all of them
-    run, they have met already, and their restart changes nothing.
+    run, `reconnections.py` judges their restart.
     """
     starting = [each for each in copies if is_among(each, affected.starting)]
     if any(each.leader for each in copies):

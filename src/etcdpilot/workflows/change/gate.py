@@ -21,6 +21,7 @@ from etcdpilot.diagnosing.faults.start_faults import failed_member, member_for
 from etcdpilot.drivers.driver_registry import driver_of
 from etcdpilot.libs.memory import ABOVE_LEAVES, return_large_blocks
 from etcdpilot.model.advice import Command, Remedy
+from etcdpilot.model.code_names import WOULD_LOSE_WRITES
 from etcdpilot.model.consent import Consent
 from etcdpilot.model.errors import HostFailed
 from etcdpilot.model.etcd.comparison import Effort
@@ -46,7 +47,11 @@ from etcdpilot.planning.checks import stops
 from etcdpilot.planning.checks.copy_checks import AffectedMembers
 from etcdpilot.planning.checks.gate_verdict import Readings, gate
 from etcdpilot.planning.checks.general_checks import preceded_by, with_late_comparison
-from etcdpilot.planning.checks.renewals import renewal_refusal
+from etcdpilot.planning.checks.reconnections import (
+    reconnection_refusal,
+    restarts_only,
+    unread_refusal,
+)
 from etcdpilot.workflows.change.change_interface import CheckedPlan
 from etcdpilot.workflows.change.comparison_timing import (
     gives_up_no_write,
@@ -88,7 +93,8 @@ async def through_gate(
         plan = await with_clearance_checked(plan, affected, context)
     has_members = bool(plan.start.names or context.installed)  # a new cluster has no data yet
     if affected.connected and has_members and not plan.refusals:
-        plan = await with_renewal_judged(plan, affected, context)
+        copies = await copies_of_connected(plan, affected, context)
+        plan = await with_reconnection_judged(plan, affected, context, consent, copies)
     if plan.refusals:
         return CheckedPlan(plan)
     is_owed, may_wait = promotes_earlier_learner(plan), may_compare_late(plan, affected)
@@ -142,13 +148,18 @@ async def with_copies_checked(
     refusal = checks.unseen_quorum_refusal(plan, affected, copies)
     if refusal := refusal or checks.unread_quorum_refusal(apart, affected, copies):
         return CheckedPlan(plan.refused(refusal))
+    if restarts_only(affected, copies):
+        restarted = replace(affected, connected=affected.starting)
+        plan = await with_reconnection_judged(plan, restarted, context, consent, copies)
+        if plan.refusals:
+            return CheckedPlan(plan)
     leaving_copies = [each for each in copies if affected.gives_up(each)]
     given_up = tuple(given_up_beside(copies, leaving_copies, consent.keeps))
     plan = await with_deleted_files_copied(plan, given_up, context)
 
     readings = await read_beyond_members(affected, evidence, context, consent)
-    unread_refusal = partial(unread_data_refusal, evidence=evidence, context=context)
-    return CheckedPlan(gate(plan, affected, readings, consent, unread_refusal), given_up)
+    if_unread = partial(unread_data_refusal, evidence=evidence, context=context)
+    return CheckedPlan(gate(plan, affected, readings, consent, if_unread), given_up)
 
 
 async def read_beyond_members(
@@ -201,20 +212,33 @@ async def with_deleted_files_copied(
     return preceded_by(plan, rescues)
 
 
-async def with_renewal_judged(
-    plan: Plan, affected: AffectedMembers, context: ClusterContext
+async def with_reconnection_judged(
+    plan: Plan, affected: AffectedMembers, context: ClusterContext, consent: Consent, first: Copies
 ) -> Plan:
-    """Refuse certificates with which running members would elect a leader that lacks writes.
+    """Refuse a change after which running members would elect a leader that lacks writes.
 
-    The copies are read a second time only to confirm that.
+    The `first` reading of the copies is repeated if it has failed, and to confirm a refusal.
     """
-    to_read, voters = AffectedMembers(set_aside=affected.connected), len(plan.start.voters)
-    first = (await evidence_for_plan(context, to_read)).copies
-    if renewal_refusal(affected, voters, first, first) is None:
-        return plan
-    second = (await evidence_for_plan(context, to_read)).copies
-    refusal = renewal_refusal(affected, voters, second, first)
+
+    def refusal_for(copies: Copies) -> Refusal | None:
+        """Judge one reading. If it has failed, it proves nothing, so the plan needs consent."""
+        unread = None if consent.accepts_loss else unread_refusal(affected, copies)
+        return unread or reconnection_refusal(affected, len(plan.start.voters), copies, first)
+
+    if unread_refusal(affected, first):
+        first = await copies_of_connected(plan, affected, context)
+    refusal = refusal_for(first)
+    if refusal and refusal.code != WOULD_LOSE_WRITES:
+        refusal = refusal_for(await copies_of_connected(plan, affected, context))
     return plan.refused(refusal) if refusal else plan
+
+
+async def copies_of_connected(
+    plan: Plan, affected: AffectedMembers, context: ClusterContext
+) -> Copies:
+    """Read the copies of the members that the plan may connect, and of those that they meet."""
+    to_read = AffectedMembers(set_aside=affected.connected)
+    return (await evidence_for_plan(context, to_read, plan=plan)).copies
 
 
 async def with_stops_judged(plan: Plan, context: ClusterContext) -> Plan:
@@ -347,7 +371,7 @@ def unread_data_refusal(
     else:
         steps = (steps_to_give_up(copy, evidence) for copy in copies)
         remedy = Remedy(remedy, "Or, if you do not need that data, do this first.", *steps)
-    return Refusal(what, why, remedy, "REF-043", facts={"topic": Topic.DATA_LOSS.value})
+    return Refusal(what, why, remedy, WOULD_LOSE_WRITES, facts={"topic": Topic.DATA_LOSS.value})
 
 
 async def evidence_for_plan(

@@ -35,6 +35,7 @@ from tests.unit.clusters import cluster
 from tests.unit.data_copies import copies_of, data_copy
 from tests.unit.doctor_evidence import cluster_evidence, member
 from tests.unit.planning.checks.inputs import NAMES, RECORDED, RESTART, A, B, C, as_read, inputs
+from tests.unit.planning.checks.test_reconnection_refusals import at
 
 VOTERS = tuple(MemberEntry(number, "", (), (), False) for number in range(1, 5))
 PLAN = Plan("prod", inputs().observed.membership, ())
@@ -204,6 +205,18 @@ async def test_data_that_a_leader_could_overwrite_is_copied_first(
         plan_with(StartMembers((A,)), states=states), members, managed=managed
     )
     assert [type(each.step) for each in plan.steps] == [KeepCopy] * is_kept + [StartMembers]
+
+
+@pytest.mark.parametrize(
+    ("ends", "problem", "codes"),
+    [((9, 9, 20), "", ["I7"]), ((9, 20, 20), "", []), ((9, 9, 9), "it failed", ["REF-043"])],
+)
+async def test_no_restart_connects_running_members_that_would_overwrite_writes(
+    through_gate, ends, problem, codes
+):
+    members = [at(name, last, problem=problem) for name, last in zip(NAMES, ends, strict=True)]
+    plan = await through_gate(plan_with(StartMembers(NAMES)), members)
+    assert [each.error.code for each in plan.refusals] == codes
 
 
 @pytest.mark.parametrize(("managed", "warnings"), [(True, 1), (False, 2)])

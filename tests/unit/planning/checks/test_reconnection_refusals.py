@@ -1,9 +1,9 @@
-"""Which running members must not get new certificates."""
+"""Which running members must not be connected, by new certificates or by a restart."""
 
 from etcdpilot.libs.wal.summary import EntryMark
 from etcdpilot.model.reports.raft_logs import RaftLog
 from etcdpilot.planning.checks.copy_checks import AffectedMembers
-from etcdpilot.planning.checks.renewals import renewal_refusal
+from etcdpilot.planning.checks.reconnections import reconnection_refusal, unread_refusal
 from tests.unit.data_copies import copies_of, data_copy
 from tests.unit.planning.checks.inputs import A, B, C
 from tests.unit.tables import cases
@@ -42,12 +42,31 @@ def empty(name, **facts):
     },
 )
 def test_members_that_could_cost_a_write_must_stop_first(copies, stopped):
-    refusal = renewal_refusal(ALL, 3, copies_of(*copies), copies_of(*copies))
+    refusal = reconnection_refusal(ALL, 3, copies_of(*copies), copies_of(*copies))
     assert bool(refusal) == bool(stopped)
     assert not refusal or f"{stopped} must be stopped first" in str(refusal.remedy)
 
 
 def test_a_member_that_goes_on_committing_is_only_read_later_than_the_others():
     earlier, now = (copies_of(at(A, x), at(B, x), at(C, x + 5)) for x in (10, 20))
-    assert renewal_refusal(ALL, 3, earlier, earlier)
-    assert renewal_refusal(ALL, 3, now, earlier) is None
+    assert reconnection_refusal(ALL, 3, earlier, earlier)
+    assert reconnection_refusal(ALL, 3, now, earlier) is None
+
+
+def unread(name, **facts):
+    return data_copy(name, "", problem="it took too long", **facts)
+
+
+@cases(
+    "copies, is_refused",
+    {
+        "no leader": ([at(A, 9), at(B, 9), unread(C, runs=True)], True),
+        "it is stopped": ([at(A, 9), at(B, 9), unread(C)], True),
+        "nobody runs": ([at(A, 9, runs=False), unread(C)], False),
+        "it waits beside a quorum": ([at(A, 9, leader=1), unread(C, runs=True)], True),
+        "it is stopped beside a quorum": ([at(A, 9, leader=1), at(B, 9), unread(C)], False),
+        "it is the only member": ([unread(C, runs=True)], False),
+    },
+)
+def test_data_that_could_not_be_read_is_not_exposed_to_a_leader(copies, is_refused):
+    assert bool(unread_refusal(ALL, copies_of(*copies))) == is_refused
