@@ -8,8 +8,8 @@ from etcdpilot.model.spec.kubeadm import USUAL_DIRECTORY
 from etcdpilot.model.spec.managers import MANIFESTS
 
 TLS_DIRECTORY = f"{USUAL_DIRECTORY}/etcd"
-# For etcdutl, etcdctl and the script for backups. They are not on the PATH, because they are
-# updated only when they are needed.
+# For etcdctl and the script for backups. They are not on the PATH, because they are updated only
+# when they are needed.
 OWN_DIRECTORY = "/opt/etcdpilot"
 
 

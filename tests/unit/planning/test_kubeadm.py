@@ -52,9 +52,9 @@ def rescue(inputs):
 def test_a_restore_stops_the_control_plane_first_and_starts_it_after_the_check():
     found = restore_plan(inputs_of(node(), node(), node()), restore_of(*NAMES))
     kinds = [type(step).__name__ for step in steps_of(found)]
-    assert kinds[1:4] == ["PrepareData", "StopControlPlane", "SwitchToRestoredCluster"]
+    assert kinds[:3] == ["PrepareData", "StopControlPlane", "SwitchToRestoredCluster"]
     assert kinds[-3:] == ["StartMembers", "ProveRestored", "StartControlPlane"]
-    assert "WriteFiles" not in kinds
+    assert {"WriteFiles", "InstallBinaries"}.isdisjoint(kinds)
     assert not found.steps[-2].step.is_last and found.steps[-1].step.ends_restore
     assert "stop every kube-apiserver" not in "".join(map(str, found.warnings))
 

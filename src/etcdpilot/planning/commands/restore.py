@@ -160,7 +160,7 @@ def prerequisite_steps(inputs: RestoreInput, unplaced: tuple[str, ...]) -> Itera
     yield from node_checks.renewal_steps(expired_certificates(inputs), node_checks.EXPIRED)
     hosts = inputs.observed.reachable
     lacking = tuple(name for name in unplaced if needs_binary(inputs.wanted, hosts[name]))
-    if lacking:
+    if lacking and not inputs.wanted.abilities.follows_manager:  # its pods have their image
         yield InstallBinaries(lacking, str(inputs.wanted.version))
 
 
