@@ -54,7 +54,7 @@ def test_a_restore_is_finished_and_includes_a_node_that_joins_later(
     before = manifests_of(nodes)
 
     site, _ = adopt(cluster, tmp_path, nodes)
-    kill_and_repeat(site, "after:7+0.5", "restore", "etcd.db", *MEANT)  # while the members stop
+    kill_and_repeat(site, "after:5+0.5", "restore", "etcd.db", *MEANT)  # while the members stop
 
     for node in nodes:
         assert "saved" in config_maps(node) and "later" not in config_maps(node)

@@ -192,7 +192,7 @@ def test_a_backup_is_restored_although_the_command_is_killed(
     colleague = Site(cluster.lab, tmp_path / "colleague").write(site.file.read_text())
     colleague.run("backup", "save")
     # etcd runs with the restored keys, and the control plane is still stopped.
-    restored = kill_and_repeat(site, "after:15", "restore", "etcd.db", *MEANT)
+    restored = kill_and_repeat(site, "after:13", "restore", "etcd.db", *MEANT)
 
     assert "in-backup" in config_maps(node) and "too-late" not in config_maps(node)
     cluster.kubectl("create configmap too-late")
