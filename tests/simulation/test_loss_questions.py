@@ -119,7 +119,7 @@ def test_a_restore_ends_with_its_result_the_way_back_and_the_tasks(begin, monkey
 
 
 def test_a_backup_that_was_taken_by_hand_is_called_outdated_after_a_restore(begin, monkeypatch):
-    for module in ("state.lost_site", "change.answers"):
+    for module in ("state.lost_site", "change.first_answers"):
         monkeypatch.setattr(f"etcdpilot.workflows.{module}.expects_backups", lambda *_: False)
     user = after(begin(tls="off"), Action("backup save"), Action("write"))
     user.world.ledger.consent = consent_of(user.world, "restore", ("restore", "latest"), ())
