@@ -2,6 +2,7 @@
 
 from copy import replace
 
+from etcdpilot.libs.wal.summary import EntryMark
 from etcdpilot.model.reports.copies import (
     Copies,
     CopyContent,
@@ -11,6 +12,7 @@ from etcdpilot.model.reports.copies import (
     Relations,
     Salvaged,
 )
+from etcdpilot.model.reports.raft_logs import RaftLog
 
 PARTS = {"content": CopyContent, "process": CopyProcess, "storage": CopyStorage}
 
@@ -32,6 +34,12 @@ def changed(copy, **changes):
 
 def data_copy(name, cluster_id, *more, **facts):
     return changed(StagedCopy(name, cluster_id, *more), **facts)
+
+
+def at(name, last, *, runs=True, term=2, **facts):
+    """Return the copy of a member whose log is committed up to its `last` index."""
+    marks = {index: EntryMark(term, index) for index in range(1, last + 1)}
+    return data_copy(name, "c1", name, log=RaftLog(term, last, last, marks), runs=runs, **facts)
 
 
 def salvaged(name, term, index, source, cluster_id="", **facts):

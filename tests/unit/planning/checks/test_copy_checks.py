@@ -32,10 +32,9 @@ from etcdpilot.planning.checks import copy_checks, gate_verdict, general_checks,
 from etcdpilot.planning.checks.copy_checks import AffectedMembers
 from etcdpilot.workflows.change import gate
 from tests.unit.clusters import cluster
-from tests.unit.data_copies import copies_of, data_copy
+from tests.unit.data_copies import at, copies_of, data_copy
 from tests.unit.doctor_evidence import cluster_evidence, member
 from tests.unit.planning.checks.inputs import NAMES, RECORDED, RESTART, A, B, C, as_read, inputs
-from tests.unit.planning.checks.test_reconnection_refusals import at
 
 VOTERS = tuple(MemberEntry(number, "", (), (), False) for number in range(1, 5))
 PLAN = Plan("prod", inputs().observed.membership, ())

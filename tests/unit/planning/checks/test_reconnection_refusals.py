@@ -1,19 +1,12 @@
 """Which running members must not be connected, by new certificates or by a restart."""
 
-from etcdpilot.libs.wal.summary import EntryMark
-from etcdpilot.model.reports.raft_logs import RaftLog
 from etcdpilot.planning.checks.copy_checks import AffectedMembers
 from etcdpilot.planning.checks.reconnections import reconnection_refusal, unread_refusal
-from tests.unit.data_copies import copies_of, data_copy
+from tests.unit.data_copies import at, copies_of, data_copy
 from tests.unit.planning.checks.inputs import A, B, C
 from tests.unit.tables import cases
 
 ALL = AffectedMembers(connected=frozenset((A, B, C)))
-
-
-def at(name, last, *, runs=True, term=2, **facts):
-    marks = {index: EntryMark(term, index) for index in range(1, last + 1)}
-    return data_copy(name, "c1", name, log=RaftLog(term, last, last, marks), runs=runs, **facts)
 
 
 def empty(name, **facts):
