@@ -77,6 +77,17 @@ def test_a_narrower_rule_deletes_nothing_until_apply_has_listed_the_backups(user
     must(user, "plan --exit-code")
 
 
+def test_apply_asks_about_a_narrower_rule_also_if_it_has_no_steps(begin):
+    user = begin(members=1)
+    with user.site.editing() as document:
+        document.setdefault("backup", {})["on-members"] = False
+    with_pending_edit(user)
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr(Keyboard, "readline", lambda _: "n\n")
+        assert user.site.run(("apply",)).code == 3
+    assert not deleted_by(user)
+
+
 def test_a_full_store_gets_no_room_from_the_edit(user):
     async def fail(*_, **__):
         raise HostFailed("store", "No space is left.")
