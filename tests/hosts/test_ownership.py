@@ -213,8 +213,9 @@ def test_the_hosts_of_removed_members_can_be_used_by_another_cluster(
     # this host.
     third.power_off()
     site.run("member", "remove", "etcd-2", "--yes", code=None)
-    third.power_on()
-    until(lambda: third.show("etcd", "ActiveState") == "inactive", 60)
+    # Its certificates are revoked, so no peer tells it of its removal, and its start never ends.
+    third.start_booting()
+    until(lambda: third.runs("etcd") and third.runs("sshd"), 90)
     other = Site(site.lab, tmp_path / "other", name="other").init(third.address)
     said = other.apply(code=3)
     assert f"etcdpilot destroy prod --only-host {third.address}" in said, said
