@@ -135,7 +135,7 @@ class StateFolder:
     @property
     def was_restored(self) -> bool:
         """Whether the cluster had another identity before a restore or a recovery."""
-        return self.store.read(FORMER.name) is not None
+        return bool(self.former())
 
     def former(self) -> tuple[Former, ...]:
         """Return the identities before restores."""

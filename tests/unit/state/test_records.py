@@ -13,7 +13,9 @@ import pytest
 import etcdpilot
 from etcdpilot.model.errors import Busy, SpecError
 from etcdpilot.model.spec.users import Login, UserSpec
+from etcdpilot.model.state.restore_record import Former
 from etcdpilot.model.state.unfinished_operations import OpenOperation, OperationKind
+from etcdpilot.observing.state_reading import former_ids
 from etcdpilot.state import records
 from etcdpilot.state.consumer_records import note_paused, paused_programs
 from etcdpilot.state.directory import KeptPair, StateFolder
@@ -131,6 +133,14 @@ def test_what_is_assumed_is_written_only_by_the_holder_of_the_lock(tmp_path: Pat
         assert StateFolder(state.root).identity() is None
         held.keep_assumed()
     assert StateFolder(state.root).identity() == PROD
+
+
+def test_the_rebuild_before_an_adoption_counts_before_it_is_recorded(tmp_path: Path):
+    state = StateFolder(tmp_path / "dev")
+    state.assume(IDENTITY, PROD)
+    assert not state.was_restored
+    state.assume(records.FORMER, (Former("old", "", NOW.isoformat()),))
+    assert former_ids(state) == {"old"}
 
 
 def test_what_another_command_has_recorded_meanwhile_is_not_overwritten(tmp_path: Path):
