@@ -41,7 +41,7 @@ from etcdpilot.model.errors import HostFailed
 from etcdpilot.model.knowledge import Known
 from etcdpilot.model.member_refs import plain_name
 from etcdpilot.model.next_step import USE_REPAIR
-from etcdpilot.model.plans.deleted_claims import claim_refusal
+from etcdpilot.model.plans.deleted_pod_claims import claim_refusal
 from etcdpilot.model.reports.starts import MemberLocation
 from etcdpilot.model.spec.host_files import FileObservation, FileSpec, FileToWrite
 from etcdpilot.model.spec.pod_spec import (

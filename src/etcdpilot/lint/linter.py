@@ -13,9 +13,9 @@ from etcdpilot.lint import option_rules
 from etcdpilot.lint.certificate_rules import certificate_findings
 from etcdpilot.lint.checked_releases import Releases
 from etcdpilot.lint.client_rules import client_findings
-from etcdpilot.lint.container_manifest_rules import pod_findings
 from etcdpilot.lint.etcd_starts import Texts, read
 from etcdpilot.lint.fragments import Fragment, FragmentKind
+from etcdpilot.lint.pod_manifest_rules import pod_findings
 from etcdpilot.lint.shell_rules import shell_findings
 from etcdpilot.lint.start_rules import documents_of, releases_for, service_findings
 from etcdpilot.lint.start_settings import Setting, SettingSource

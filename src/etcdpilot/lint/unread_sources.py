@@ -9,9 +9,9 @@ from posixpath import basename
 from msgspec import Struct
 
 from etcdpilot.lint.container_commands import ETCD_IMAGE, SHELLS, Container, WrittenMount
-from etcdpilot.lint.container_manifest_rules import data_path
 from etcdpilot.lint.etcd_starts import ShellCommand, Texts, starts_member
 from etcdpilot.lint.fragments import Fragment, FragmentKind
+from etcdpilot.lint.pod_manifest_rules import data_path
 from etcdpilot.lint.start_settings import EtcdStart, Setting, known
 from etcdpilot.lint.texts import TEMPLATE_PART, Document, Place, without_template_suffix
 from etcdpilot.lint.yaml_files import (

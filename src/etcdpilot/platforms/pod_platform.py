@@ -5,7 +5,7 @@ from collections.abc import Iterator, Sequence
 
 from etcdpilot.model.advice import Act, Advice, Command, Remedy
 from etcdpilot.model.member_refs import plain_name
-from etcdpilot.model.plans.deleted_claims import claim_refusal
+from etcdpilot.model.plans.deleted_pod_claims import claim_refusal
 from etcdpilot.model.plans.plans import PlanningInput, Refusal
 from etcdpilot.model.spec.cluster_spec import MemberSpec
 from etcdpilot.model.spec.host_files import FileSpec, Text

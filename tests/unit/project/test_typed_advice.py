@@ -62,7 +62,7 @@ EXEMPT = {
         "backups/plain_snapshot.py": "an etcd that is running",
         "diagnosing/client_side/consumer_rules.py": "The kubelet would",
         "diagnosing/database/history_rules.py": "Do not start",
-        "model/plans/deleted_claims.py": "does not stop",
+        "model/plans/deleted_pod_claims.py": "does not stop",
     },
     "It stops the cluster from before a restore, whose quorum is the danger": {
         "diagnosing/database/returned_member_rules.py": "cannot log in",

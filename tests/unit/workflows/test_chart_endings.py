@@ -15,7 +15,7 @@ from etcdpilot.model.reports.pod_conditions import PodCondition
 from etcdpilot.model.reports.starts import DataReport
 from etcdpilot.observing.pods.pod_groups import PodGroup
 from etcdpilot.workflows.context.cluster import Cluster
-from etcdpilot.workflows.repair.foreign.chart_repair import ChartMembers
+from etcdpilot.workflows.repair.foreign.chart_pod_repair import ChartMembers
 from etcdpilot.workflows.repair.foreign.pod_volume_repair import PodVolume
 from etcdpilot.workflows.repair.repair_interface import Attempts, RepairRun
 from tests.unit.pod_evidence import (

@@ -17,7 +17,7 @@ from etcdpilot.model.reports.copies import judged
 from etcdpilot.model.reports.starts import DataReport
 from etcdpilot.observing.pods.pod_groups import PodGroup
 from etcdpilot.workflows.context.cluster import Cluster
-from etcdpilot.workflows.repair.foreign import chart_repair
+from etcdpilot.workflows.repair.foreign import chart_pod_repair
 from etcdpilot.workflows.repair.loop import RepairLoop
 from etcdpilot.workflows.repair.repair_interface import RepairRun
 from tests.unit.data_copies import changed, copies_of, data_copy
@@ -34,8 +34,8 @@ SERVING = answering_copies(EVIDENCE)[0]
 def volumes(monkeypatch):
     volumes = Mock(helping=nullcontext, read=AsyncMock(return_value={"m2": DataReport()}))
     volumes.members = dict.fromkeys(("m1", "m2", "m3"), Mock(**{"place.peer_urls": ()}))
-    platform = chart_repair.ChartMembers
-    monkeypatch.setattr(chart_repair, "ChartRepair", lambda *_: volumes)
+    platform = chart_pod_repair.ChartMembers
+    monkeypatch.setattr(chart_pod_repair, "ChartRepair", lambda *_: volumes)
     monkeypatch.setattr(platform, "lock", nullcontext)
     monkeypatch.setattr(platform, "quorum_of", lambda *_: [SERVING])
     monkeypatch.setattr(Cluster, "open", lambda _: nullcontext(MagicMock()))

@@ -16,7 +16,7 @@ from etcdpilot.observing.pods.pod_groups import PodGroup
 from etcdpilot.observing.pods.pod_volumes import obstacle_to_repair
 from etcdpilot.observing.starts.log_endings import log_report
 from etcdpilot.workflows.context.over_pods import installed_member
-from etcdpilot.workflows.repair.foreign.chart_repair import ChartMembers
+from etcdpilot.workflows.repair.foreign.chart_pod_repair import ChartMembers
 from etcdpilot.workflows.repair.foreign.pod_volume_repair import ChartRepair
 from tests.unit.observing.sample_pods import settings
 from tests.unit.pod_evidence import CRASHED, KILLED, KUBECTL, NO_IMAGE, failing, in_pods

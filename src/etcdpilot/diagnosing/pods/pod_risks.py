@@ -26,7 +26,7 @@ from etcdpilot.model.code_names import (
 )
 from etcdpilot.model.findings import Finding, HealthQuestion, Severity
 from etcdpilot.model.knowledge import Known
-from etcdpilot.model.plans.deleted_claims import KEEP_DISK, check_of_volumes
+from etcdpilot.model.plans.deleted_pod_claims import KEEP_DISK, check_of_volumes
 from etcdpilot.model.reports.evidence import ClusterEvidence
 from etcdpilot.model.reports.judged_advice import AdvisedCluster
 from etcdpilot.model.reports.pod_conditions import PodReport, PodsEvidence, Unreadiness

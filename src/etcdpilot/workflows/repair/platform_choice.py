@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 __lazy_modules__ = [
-    "etcdpilot.workflows.repair.foreign.chart_repair",
+    "etcdpilot.workflows.repair.foreign.chart_pod_repair",
     "etcdpilot.workflows.repair.foreign.container_repair",
     "etcdpilot.workflows.repair.foreign.embedded",
     "etcdpilot.workflows.repair.foreign.foreign_members",
@@ -20,7 +20,7 @@ from etcdpilot.model.spec.embedded_etcd import K0s, K3s
 from etcdpilot.planning.repair.classifier import Wishes
 from etcdpilot.workflows.context.cluster import Cluster
 from etcdpilot.workflows.context.cluster_context import ClusterContext
-from etcdpilot.workflows.repair.foreign.chart_repair import chart_of
+from etcdpilot.workflows.repair.foreign.chart_pod_repair import chart_of
 from etcdpilot.workflows.repair.foreign.container_repair import ContainerMembers, volumes_of
 from etcdpilot.workflows.repair.foreign.embedded import EmbeddedMembers
 from etcdpilot.workflows.repair.foreign.foreign_members import ForeignMembers

@@ -31,7 +31,7 @@ from etcdpilot.planning.repair.faults import INTERRUPTED
 from etcdpilot.workflows.context.cluster import Cluster
 from etcdpilot.workflows.context.external import open_members
 from etcdpilot.workflows.doctor.diagnose import diagnose
-from etcdpilot.workflows.repair.foreign.chart_repair import ChartMembers
+from etcdpilot.workflows.repair.foreign.chart_pod_repair import ChartMembers
 from etcdpilot.workflows.repair.foreign.foreign_members import ForeignMembers, is_ours
 from etcdpilot.workflows.repair.foreign.other_hosts import hosts_read
 from etcdpilot.workflows.repair.foreign.service_repair import ServiceMembers

@@ -8,7 +8,7 @@ from etcdpilot.diagnosing.pods.pod_risks import steps_to_keep
 from etcdpilot.kube.api_types import KubeForbidden
 from etcdpilot.kube.objects import is_seen_terminating
 from etcdpilot.model.advice import Remedy
-from etcdpilot.model.plans.deleted_claims import claim_refusal
+from etcdpilot.model.plans.deleted_pod_claims import claim_refusal
 from etcdpilot.model.spec.pod_manager import InPods, Kubectl, MemberVolume
 from etcdpilot.model.state.pod_state import DeletedClaim
 

@@ -25,7 +25,7 @@ from etcdpilot.model.spec.managers import PLAIN
 from etcdpilot.model.state.installed import InstalledMember, LogSource
 from etcdpilot.model.steps.restore_steps import SwitchToRestoredCluster
 from etcdpilot.workflows.change.member_locations import locate_member
-from etcdpilot.workflows.repair.foreign.chart_repair import ChartMembers
+from etcdpilot.workflows.repair.foreign.chart_pod_repair import ChartMembers
 from etcdpilot.workflows.repair.foreign.container_repair import ContainerMembers
 from etcdpilot.workflows.repair.foreign.embedded import EmbeddedMembers
 from etcdpilot.workflows.repair.foreign.foreign_members import ForeignMembers

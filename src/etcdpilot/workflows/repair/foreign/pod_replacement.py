@@ -9,7 +9,7 @@ from etcdpilot.planning.repair.faults import cause_of
 from etcdpilot.planning.repair.table import moves
 from etcdpilot.workflows.context.cluster import Cluster
 from etcdpilot.workflows.doctor.diagnose import diagnose
-from etcdpilot.workflows.repair.foreign.chart_repair import ChartMembers
+from etcdpilot.workflows.repair.foreign.chart_pod_repair import ChartMembers
 from etcdpilot.workflows.repair.repair_interface import RepairRun
 
 

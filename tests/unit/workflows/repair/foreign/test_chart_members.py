@@ -15,8 +15,8 @@ from etcdpilot.model.reports.starts import DataReport
 from etcdpilot.model.spec.pod_manager import InPods
 from etcdpilot.observing.starts.log_endings import log_report
 from etcdpilot.planning.repair.table import moves
-from etcdpilot.workflows.repair.foreign import chart_repair
-from etcdpilot.workflows.repair.foreign.chart_repair import ChartMembers, is_unusable
+from etcdpilot.workflows.repair.foreign import chart_pod_repair
+from etcdpilot.workflows.repair.foreign.chart_pod_repair import ChartMembers, is_unusable
 from etcdpilot.workflows.repair.foreign.pod_volume_repair import ChartRepair
 from etcdpilot.workflows.repair.repair_interface import Attempts
 from tests.unit.data_copies import copies_of, data_copy
@@ -163,7 +163,7 @@ async def test_sound_volumes_stay_unless_the_user_names_them(
     reports = {"m1": SOUND, "m2": BROKEN, "m3": SOUND}
     volumes = Mock(helping=nullcontext, read=AsyncMock(return_value=reports))
     volumes.members = {f"m{n}": Mock(place=seen(n).location) for n in (1, 2, 3)}
-    monkeypatch.setattr(chart_repair, "ChartRepair", lambda *_: volumes)
+    monkeypatch.setattr(chart_pod_repair, "ChartRepair", lambda *_: volumes)
     chart = chart_with(outage(WAITING))
     chart.lock = nullcontext
     found = Mock(group=Mock(repair_note=note, stateful_set={}))
@@ -226,7 +226,7 @@ async def test_the_volume_of_a_survivor_shows_who_was_removed(monkeypatch, survi
     read = AsyncMock(side_effect=lambda names, **_: {name: reports[name] for name in names})
     volumes = Mock(helping=nullcontext, read=read)
     volumes.members = {f"m{n}": Mock(place=seen(n).location) for n in (1, 2, 3)}
-    monkeypatch.setattr(chart_repair, "ChartRepair", lambda *_: volumes)
+    monkeypatch.setattr(chart_pod_repair, "ChartRepair", lambda *_: volumes)
     leaderless = member(1, read=SILENT, status={"leader": 0})
     chart = chart_with(in_pods(failed=(leaderless, dead(2, SILENT), dead(3, SILENT))))
     chart.lock = nullcontext
