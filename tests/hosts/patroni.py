@@ -132,6 +132,8 @@ def write(host: Host) -> bool:
 
 def switch_over(old: Host, new: Host) -> None:
     until(lambda: control(old, "list -f tsv").count("running") == 2, 60)
+    # A replica that is promoted before it streams lacks the last WAL, so `old` could not follow it.
+    until(lambda: ask(old, "select state from pg_stat_replication") == "streaming", 60)
     control(old, f"switchover --leader {old.name} --candidate {new.name} --force")
     until(lambda: write(new), 90)
     until(lambda: ask(old, ROWS) == ask(new, ROWS), 90)
