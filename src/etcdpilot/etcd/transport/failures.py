@@ -194,7 +194,24 @@ def _may_use_tls(failure: call_errors.Failure) -> bool:
 def _latest_of_each_endpoint(
     failures: Iterable[call_errors.Failure],
 ) -> tuple[call_errors.Failure, ...]:
-    return tuple({failure.endpoint: failure for failure in failures}.values())
+    """Return the last failure of each endpoint that tells a reason.
+
+    The last attempts of a call have only milliseconds left. That they time out must not hide
+    why the earlier ones failed, such as a refused certificate or a missing leader.
+    """
+    latest: dict[str, call_errors.Failure] = {}
+    for failure in failures:
+        earlier = latest.get(failure.endpoint)
+        if earlier is None or not _adds_nothing(failure, earlier):
+            latest[failure.endpoint] = failure
+    return tuple(latest.values())
+
+
+def _adds_nothing(failure: call_errors.Failure, earlier: call_errors.Failure) -> bool:
+    """Tell whether an attempt ran out of time before it got further than an earlier one."""
+    if failure.kind is NoAnswer.HANGING:
+        return True
+    return failure.code == "DEADLINE_EXCEEDED" and _says(earlier, NOT_PROPOSED)
 
 
 def _says(failure: call_errors.Failure, phrases: tuple[str, ...]) -> bool:

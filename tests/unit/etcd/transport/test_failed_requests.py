@@ -7,11 +7,12 @@ from unittest.mock import AsyncMock, Mock
 import pytest
 
 from etcdpilot.etcd import call_errors
-from etcdpilot.etcd.call_errors import EtcdError, Failure
+from etcdpilot.etcd.call_errors import EtcdError, Failure, TlsProblem
 from etcdpilot.etcd.transport import methods
 from etcdpilot.etcd.transport.calls import Calls
 from etcdpilot.etcd.transport.failures import FailureMeaning, TryFailed, classify_failure, error_of
 from etcdpilot.model.errors import ClusterFailed
+from etcdpilot.model.unreachable import NoAnswer
 
 REFUSED = "failed to connect to all addresses; last error: UNKNOWN: ipv4:127.0.0.1:1: Failed to connect to remote host"
 WORDS = [
@@ -137,6 +138,35 @@ def test_an_unavailable_cluster_is_reported_with_the_last_error_of_each_endpoint
     assert [line.split(": ")[0] for line in error.why.splitlines()] == [
         f"https://{host}:2379" for host in "abc"
     ]
+
+
+A = "https://a:2379"
+UNTRUSTED = Failure(A, "UNAVAILABLE", "refused", sent=False, tls=TlsProblem.CLIENT_REFUSED)
+NOT_LISTENING = Failure(A, "UNAVAILABLE", "nothing listens", sent=False, kind=NoAnswer.REFUSED)
+NO_CONNECTION = Failure(A, "UNAVAILABLE", "no connection", sent=False, kind=NoAnswer.HANGING)
+NO_LEADER = Failure(A, "UNAVAILABLE", "etcdserver: no leader")
+TOO_LATE = Failure(A, "DEADLINE_EXCEEDED", "Deadline Exceeded")
+
+
+@pytest.mark.parametrize(
+    ("earlier", "last", "reported"),
+    [
+        (UNTRUSTED, NO_CONNECTION, UNTRUSTED),
+        (NOT_LISTENING, NO_CONNECTION, NOT_LISTENING),
+        (NO_LEADER, TOO_LATE, NO_LEADER),
+        (NOT_LISTENING, TOO_LATE, TOO_LATE),
+        (NO_CONNECTION, UNTRUSTED, UNTRUSTED),
+    ],
+)
+def test_a_last_attempt_without_time_does_not_hide_the_reason(earlier, last, reported):
+    error = error_of("KV/Range", (earlier, last), changes_something=False)
+    assert error.failures == (reported,)
+    assert isinstance(error, call_errors.TlsFailed) == (reported is UNTRUSTED)
+
+
+def test_a_write_whose_last_attempt_timed_out_may_have_been_carried_out():
+    error = error_of("KV/Put", (NO_LEADER, TOO_LATE), changes_something=True)
+    assert type(error) is call_errors.UnknownOutcome and error.failures == (TOO_LATE,)
 
 
 def test_what_a_member_answers_cannot_look_like_advice() -> None:
