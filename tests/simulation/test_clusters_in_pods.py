@@ -5,6 +5,7 @@ import json
 import pytest
 import yaml
 
+from etcdpilot.model.advice import THEN_AGAIN
 from etcdpilot.workflows.timers import systemd_timer
 from lab.generators.simulate.actions import fault
 from lab.generators.simulate.health import why_unhealthy
@@ -120,7 +121,8 @@ def test_a_timer_is_refused_until_the_file_names_its_kubernetes(begin, monkeypat
     file.write_text(json.dumps(config | {"current-context": "x"}))
     monkeypatch.setenv("KUBECONFIG", str(file))
     refused = user.type("upkeep install --cron")
-    configure(user, 3, **yaml.safe_load(refused.text.partition("again:")[2]))
+    keys = refused.text.partition("cluster file:")[2].partition(THEN_AGAIN)[0]
+    configure(user, 3, **yaml.safe_load(keys))
     assert "cron would not find log-in-to-the-cloud" in user.type("upkeep install --cron").text
     file.write_text(file.read_text().replace("log-in-to-the-cloud", "/bin/true"))
     assert "upkeep run --scheduled" in user.type("upkeep install --cron").text

@@ -10,7 +10,7 @@ from etcdpilot.hosts.cluster_hosts import kube_of
 from etcdpilot.kube import api_types as kinds
 from etcdpilot.kube.api_types import KubeKind, KubeObject
 from etcdpilot.kube.objects import items, name_of, part, selector_text, target_of
-from etcdpilot.model.advice import Remedy
+from etcdpilot.model.advice import THEN_AGAIN, Remedy
 from etcdpilot.model.errors import HostFailed, StalePlanError
 from etcdpilot.model.spec.pod_spec import CLIENT_PORT, CLUSTER_LABEL, client_service
 from etcdpilot.model.state.old_chart import KEEP_NAMES
@@ -31,7 +31,7 @@ from etcdpilot.rendering import pods
 PATIENCE = 180.0
 TRIAL = "etcdpilot-trial"
 PAUSE = 0.3
-WHY = "Find out why, then run the same command again:"
+WHY = "Find out why:"
 SPREADING_SECONDS = 2.0  # until kube-proxy on every node, and DNS, know a change
 
 
@@ -72,9 +72,9 @@ class ChartChanges:
             return "" if is_dialled else "waiting for DNS"
 
         what = f"etcdctl in pod/{name_of(pod)} does not resolve a name from an EndpointSlice, as with kube-dns."
-        advice = "Make all clients use a Service instead of the pods' names. Confirm that, then run this again:"
+        advice = "Make all clients use a Service instead of the pods' names. Confirm that:"
         annotate = self.pods.kubectl("annotate --overwrite statefulset/{}", step.stateful_set)
-        remedy = Remedy(advice, annotate.plus("{}=false", KEEP_NAMES))
+        remedy = Remedy(advice, annotate.plus("{}=false", KEEP_NAMES), THEN_AGAIN)
         alias = await self.add_alias(TRIAL, headless, address, pod)
         try:
             await self.wait(unresolved, HostFailed(name_of(pod), what, remedy=remedy))
@@ -117,7 +117,9 @@ class ChartChanges:
 
         what = "The pods of the new members are not ready, so no client was moved to them."
         describe = self.pods.kubectl("describe pods -l {}", selector)
-        await self.wait(unready, HostFailed(self.wanted.name, what, remedy=Remedy(WHY, describe)))
+        await self.wait(
+            unready, HostFailed(self.wanted.name, what, remedy=Remedy(WHY, describe, THEN_AGAIN))
+        )
 
     async def wait(self, check: Callable[[], Awaitable[str]], late: HostFailed) -> None:
         clock, show = self.context.clock, self.context.show_wait
@@ -165,7 +167,9 @@ class ChartChanges:
 
         what = f"pod/{step.pod} has not terminated within {PATIENCE:.0f} s."
         describe = self.pods.kubectl("describe pod {}", step.pod)
-        await self.wait(running, HostFailed(step.pod, what, remedy=Remedy(WHY, describe)))
+        await self.wait(
+            running, HostFailed(step.pod, what, remedy=Remedy(WHY, describe, THEN_AGAIN))
+        )
 
     def scaled_up(self, step: RetireOldPod) -> HostFailed:
         return HostFailed(

@@ -6,7 +6,7 @@ from functools import partial
 
 from etcdpilot.applying.context import StepContext
 from etcdpilot.hosts.secret_host import SecretHost
-from etcdpilot.model.advice import Remedy
+from etcdpilot.model.advice import THEN_AGAIN, Remedy
 from etcdpilot.model.errors import HostFailed
 from etcdpilot.model.spec.consumers import ConsumerSpec
 from etcdpilot.model.spec.host_files import FileToWrite
@@ -47,8 +47,9 @@ async def until_rolled(
             f"{workload} has not restarted with the new Secret {host.secret}: {why}.",
             remedy=Remedy(
                 "Other consumers and the cluster were not changed after that.",
-                "Find the cause, then run the same command again:",
+                "Find the cause:",
                 host.secret.pods.kubectl("describe {}", workload),
+                THEN_AGAIN,
                 "To go on without it, remove it from `workloads` in the cluster file.",
             ),
         )

@@ -353,7 +353,7 @@ def require_healthy(health: Health, members: tuple[str, ...], verb: str) -> None
             "The restored cluster failed a check.",
             remedy=Remedy(
                 *(f"{proof.title}: " + proof.why for proof in failed),
-                "Fix this, then run this again to continue:",
+                "Fix this. Then, to continue:",
                 Command.recorded(verb),
             ),
         )

@@ -13,7 +13,7 @@ from etcdpilot.etcd.call_errors import Compacted, EtcdError, Unavailable, Unknow
 from etcdpilot.etcd.cluster_connection import ClusterConnection
 from etcdpilot.etcd.transport.failures import is_answer_lost
 from etcdpilot.libs.identifiers import as_hex
-from etcdpilot.model.advice import Command, Remedy
+from etcdpilot.model.advice import THEN_AGAIN, Command, Remedy
 from etcdpilot.model.errors import ClusterFailed
 from etcdpilot.model.etcd.answers import AlarmType, MemberStatus
 from etcdpilot.model.etcd.space import FULL, NEARLY_FULL, seconds_for
@@ -92,7 +92,7 @@ async def defragment(step: DefragmentMember, context: StepContext) -> None:
             raise ClusterFailed(
                 f"{step.member} was not defragmented.",
                 why=error.why or error.what,
-                remedy=Remedy("Find the cause before you run this again:", Command("doctor")),
+                remedy=Remedy("Find the cause:", Command("doctor"), THEN_AGAIN),
             ) from error
         context.show_wait(
             f"waiting for {step.member}, which does not answer: {error.why or error.what}"

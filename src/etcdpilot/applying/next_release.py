@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING
 from etcdpilot.applying.cluster_versions import cluster_version
 from etcdpilot.applying.health import PREFIX, write_proof
 from etcdpilot.etcd.cluster_connection import ClusterConnection
-from etcdpilot.model.advice import Command, Remedy
+from etcdpilot.model.advice import THEN_AGAIN, Command, Remedy
 from etcdpilot.model.errors import ClusterFailed
 from etcdpilot.model.etcd.releases import LAST_OF_OLD
 from etcdpilot.model.etcd.versions import Version
@@ -60,8 +60,9 @@ async def require_safe_leases(
         f"{'is' if enabled else 'may be'} enabled.",
         why=f"When a lease expires meanwhile, the members can end up with different keys. {SAFE_WITH_AUTH} fixes this.",
         remedy=Remedy(
-            "Upgrade within 3.2 first, then run the same command again:",
+            "Upgrade within 3.2 first:",
             Command("upgrade {}", LAST_OF_OLD[release.line]).plus(directory),
+            THEN_AGAIN,
         ),
     )
 
@@ -87,9 +88,7 @@ async def cluster_version_reached(context: StepContext) -> None:
         return ClusterFailed(
             f"The cluster version of {names} is still below {text}.",
             why=f"The leader raises it only when it reaches all members, and all run {text}.",
-            remedy=Remedy(
-                "Find the member that is missing, then run this again:", Command("doctor")
-            ),
+            remedy=Remedy("Find the member that is missing:", Command("doctor"), THEN_AGAIN),
         )
 
     show = context.showing(f"waiting until the cluster version is {text}")

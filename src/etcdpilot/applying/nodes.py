@@ -11,7 +11,7 @@ from etcdpilot.hosts.concurrency import gather_all
 from etcdpilot.hosts.foreign import static_pods
 from etcdpilot.hosts.foreign.foreign_member import ForeignMember
 from etcdpilot.hosts.scripts.failed_start_scripts import RunScript
-from etcdpilot.model.advice import Command, Remedy, ShellSyntax
+from etcdpilot.model.advice import THEN_AGAIN, Command, Remedy, ShellSyntax
 from etcdpilot.model.errors import ClusterFailed, HostFailed
 from etcdpilot.model.sentences import listed
 from etcdpilot.model.spec import kubeadm
@@ -81,8 +81,9 @@ class ControlPlanes:
                     f"etcd works, but kube-apiserver is not ready on {listed(names)}.",
                     why="\n".join(whys),
                     remedy=Remedy(
-                        "Read its log there, fix the cause, and run the same command again:",
+                        "Read its log there, and fix the cause:",
                         Command.shell("tail -n 20 {}", API_LOG),
+                        THEN_AGAIN,
                     ),
                 )
             show_wait(f"waiting for kube-apiserver — {'; '.join(whys)}")

@@ -20,7 +20,7 @@ from etcdpilot.etcd.cluster_connection import speaks_tls
 from etcdpilot.etcd.endpoints import Endpoint
 from etcdpilot.hosts.concurrency import gather_all
 from etcdpilot.model.addresses import MemberUrl
-from etcdpilot.model.advice import Command, Remedy
+from etcdpilot.model.advice import THEN_AGAIN, Command, Remedy
 from etcdpilot.model.errors import HostFailed
 from etcdpilot.model.reports.handshakes import Handshake, HandshakeOutcome
 from etcdpilot.model.steps.member_steps import ProbePeer
@@ -184,8 +184,9 @@ def turned_away(way: Way, found: Handshake) -> HostFailed:
         f"{way.of} and {way.to} cannot connect to each other at {way.url}.",
         why=f"{way.of} reports: {found.outcome.value}{detail}.",
         remedy=Remedy(
-            "The cluster was not changed. Replace the certificates with which it was adopted, then run this again:",
+            "The cluster was not changed. Replace the certificates with which it was adopted:",
             Command("restart"),
+            THEN_AGAIN,
         )
         if found.outcome is HandshakeOutcome.SAME_SUBJECT
         else Remedy(

@@ -15,7 +15,7 @@ from typing import TYPE_CHECKING
 from msgspec import Struct
 
 from etcdpilot.applying.ca_signer import PROBE_LIFETIME, SignerChanged, issuing
-from etcdpilot.model.advice import Command, Remedy
+from etcdpilot.model.advice import THEN_AGAIN, Command, Remedy
 from etcdpilot.model.errors import ClusterFailed
 from etcdpilot.model.reports.handshakes import Handshake, HandshakeOutcome
 from etcdpilot.model.spec.certificates import CertificateSpec
@@ -96,7 +96,7 @@ async def all_listeners(
             remedy=Remedy(
                 "Nothing was changed by this step. Restart that member:",
                 Command("restart --member NAME"),
-                "Then run the same command again.",
+                THEN_AGAIN,
             ),
         )
 

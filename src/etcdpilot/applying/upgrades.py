@@ -19,7 +19,7 @@ from etcdpilot.libs.identifiers import as_hex
 from etcdpilot.libs.snapshot.bbolt import BoltFile
 from etcdpilot.libs.snapshot.table_values import StoredMember
 from etcdpilot.libs.snapshot.tables import read_tables
-from etcdpilot.model.advice import Command, Placeholder, Remedy
+from etcdpilot.model.advice import THEN_AGAIN, Command, Placeholder, Remedy
 from etcdpilot.model.errors import ClusterFailed, HostFailed, SpecError
 from etcdpilot.model.etcd.answers import MemberEntry, MemberStatus
 from etcdpilot.model.etcd.versions import Version
@@ -117,9 +117,7 @@ async def require_no_alarm(context: StepContext) -> None:
         raise ClusterFailed(
             "The members cannot be upgraded or downgraded while an alarm is raised.",
             why=f"{', '.join(raised)} is raised.",
-            remedy=Remedy(
-                "Clear the alarm first. Start with:", repair, "Then run the same command again."
-            ),
+            remedy=Remedy("Clear the alarm first. Start with:", repair, THEN_AGAIN),
         )
 
 
@@ -139,7 +137,7 @@ async def check_member_tables(step: CheckStoredMembership, context: StepContext)
                 remedy=Remedy(
                     "This etcd 3.5 corrects the entry of a member when that member starts. Restart all:",
                     Command("restart"),
-                    "Then run the same command again.",
+                    THEN_AGAIN,
                 ),
             )
         first = await way_back(name, context)

@@ -21,7 +21,7 @@ from etcdpilot.kube.api_types import (
     KubeRejected,
 )
 from etcdpilot.kube.objects import IMAGE_FAILURES, annotations_of, items, name_of, part
-from etcdpilot.model.advice import Command, Remedy
+from etcdpilot.model.advice import THEN_AGAIN, Command, Remedy
 from etcdpilot.model.errors import HostFailed
 from etcdpilot.model.spec.pod_spec import CONTAINER, ClaimState, amount
 from etcdpilot.rendering.pods import RELEASE_ANNOTATION, head, pods_of
@@ -67,8 +67,10 @@ def not_admitted(member: str, kind: str, why: str) -> HostFailed:
         member,
         f"Kubernetes would refuse the next {kind} of {member}. It keeps running as before.",
         why=why,
-        remedy="Correct `hosts.kubernetes` in the cluster file, or the quota or policy of the namespace. "
-        "Then run the same command again.",
+        remedy=Remedy(
+            "Correct `hosts.kubernetes` in the cluster file, or the quota or policy of the namespace.",
+            THEN_AGAIN,
+        ),
     )
 
 
@@ -120,8 +122,8 @@ async def require_image(api: KubeApi, found: MemberObjects, template: KubeObject
             f"{found.member.name} cannot use the image {image}. It keeps running as before.",
             why=f"{why}.",
             remedy=Remedy(
-                "Make the image available, or correct `image` and `pull-secrets` in the cluster file. "
-                "Then run the same command again.",
+                "Make the image available, or correct `image` and `pull-secrets` in the cluster file.",
+                THEN_AGAIN,
                 back if before != release else "",
             ),
         )

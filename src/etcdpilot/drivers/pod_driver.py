@@ -36,7 +36,7 @@ from etcdpilot.kube.api_types import (
     KubeObject,
 )
 from etcdpilot.kube.objects import name_of
-from etcdpilot.model.advice import Act, Command, Remedy
+from etcdpilot.model.advice import THEN_AGAIN, Act, Command, Remedy
 from etcdpilot.model.errors import HostFailed
 from etcdpilot.model.knowledge import Known
 from etcdpilot.model.member_refs import plain_name
@@ -407,8 +407,9 @@ class KubernetesDriver(PodData):
             self.name,
             f"The pod of {self.name} has not terminated within {END_SECONDS:.0f} s.",
             remedy=Remedy(
-                "Find out why, then run the same command again:",
+                "Find out why:",
                 pods.pods_of(self.wanted).kubectl("describe pod {}", self.pod_name),
+                THEN_AGAIN,
             ),
         )
 

@@ -10,7 +10,7 @@ from etcdpilot.hosts.cluster_hosts import kube_of
 from etcdpilot.kube.api_client import KubeApi
 from etcdpilot.kube.api_types import NAMESPACE, SECRET, KubeKind, KubeNotFound, KubeObject
 from etcdpilot.kube.objects import annotations_of
-from etcdpilot.model.advice import Remedy
+from etcdpilot.model.advice import THEN_AGAIN, Remedy
 from etcdpilot.model.errors import HostFailed
 from etcdpilot.model.spec.consumers import KEY, WORKLOAD_KINDS, ClientSecret, ConsumerSpec
 from etcdpilot.model.spec.host_files import FileObservation
@@ -83,8 +83,9 @@ class SecretHost(Struct, frozen=True):
             self.consumer.title,
             f"There is no namespace {namespace} for the Secret of {self.consumer.name}.",
             remedy=Remedy(
-                "Create it, then run the same command again:",
+                "Create it:",
                 self.secret.pods.kubectl("create {} {}", NAMESPACE.name.lower(), namespace),
+                THEN_AGAIN,
             ),
         )
 

@@ -29,6 +29,7 @@ from etcdpilot.model.selection import GROUPS, NOT_FINISHED_BY_APPLY, Selection
 from etcdpilot.model.sentences import clean
 
 INDENT = "    "
+THEN_AGAIN = "Then run the same command again."  # after the command that removes an obstacle
 PLACEHOLDER = re.compile(r"[A-Z][A-Z0-9:-]+(\.crt)?…?|…")
 INTRODUCTION = re.compile(r" *(\d\. )?|.*: +")  # what a command without backticks follows
 MOMENTS = {"--at", "--revision"}  # `restore` takes one of them, or the name of a backup

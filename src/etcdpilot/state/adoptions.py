@@ -9,7 +9,7 @@ from pathlib import Path
 
 from etcdpilot.files.atomic_writes import write_private
 from etcdpilot.files.permissions import make_directory
-from etcdpilot.model.advice import Command, Remedy
+from etcdpilot.model.advice import THEN_AGAIN, Command, Remedy
 from etcdpilot.model.spec.users import ROOT
 from etcdpilot.state.directory import StateFolder, state_home
 from etcdpilot.state.user_passwords import kept_password, password_record, root_passwords
@@ -69,8 +69,9 @@ def how_to_give_password(state: StateFolder, user: str) -> Remedy:
             f"Write the password that {user} has in the cluster into {file}.", if_lost(user)
         )
     return Remedy(
-        f"Export the password of {user}, and run this again:",
+        f"Export the password of {user}:",
         Command.shell("export ETCDPILOT_PASSWORD=…"),
+        THEN_AGAIN,
         if_lost(user),
     )
 

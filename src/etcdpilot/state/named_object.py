@@ -8,7 +8,7 @@ from msgspec import Struct, field
 
 from etcdpilot.kube.api_client import KubeApi
 from etcdpilot.kube.api_types import KubeKind, KubeNotFound, KubeObject, KubeUnreachable
-from etcdpilot.model.advice import Command, Remedy
+from etcdpilot.model.advice import THEN_AGAIN, Command, Remedy
 from etcdpilot.model.spec.pod_spec import GROUP
 
 ANSWER_SECONDS = 15.0
@@ -66,7 +66,7 @@ class NamedObject(Struct, frozen=True):
         except KubeNotFound as error:
             error.what = f"There is no namespace {self.namespace} at {self.api.server}."
             creating = self.kubectl.plus("create namespace {}", self.namespace)
-            error.why, error.advice = "", Remedy("Create it, then run this again:", creating)
+            error.why, error.advice = "", Remedy("Create it:", creating, THEN_AGAIN)
             raise
 
     def delete(self, before: KubeObject) -> None:

@@ -12,6 +12,7 @@ from types import SimpleNamespace
 
 import pytest
 
+from etcdpilot.model.advice import THEN_AGAIN
 from lab.hosts.installations import charts
 from lab.hosts.kubernetes.namespaces import Namespace
 from lab.hosts.kubernetes.playground import Playground
@@ -112,7 +113,8 @@ class TestOneCluster:
 
     def test_the_line_for_cron_works_in_its_environment(self, cluster: ClusterWithData) -> None:
         fresh = cluster.fresh_laptop()
-        keys = fresh.run("upkeep", "install", "--cron", code=2).partition("again:\n")[2]
+        refusal = fresh.run("upkeep", "install", "--cron", code=2)
+        keys = refusal.partition("cluster file:\n")[2].partition(THEN_AGAIN)[0]
         lines = "".join(f"    {each.strip()}\n" for each in keys.splitlines() if each.strip())
         fresh.laptop.edit(("    namespace: ", f"{lines}    namespace: "))
         line = fresh.run("upkeep", "install", "--cron").splitlines()[-1].split(maxsplit=5)[5]

@@ -19,6 +19,7 @@ PHRASES = {
     r"\b(1|one) (of|in) (10|ten) round trips\b": "peer latency p90",
     r"\bworks, but \S+ needs attention\b": "is up, but has 1 error",
     r"\b(an)?other known reason\b": "the reason itself",
+    r"\brun (this|the|the same) (command )?again:( \||$)": "THEN_AGAIN, below the other command",
     r"\bleast loss\b": "Fix what doctor finds",
     r"\bPlan: [^:.]+(\.\d+)* – ": "what has happened, such as Upgraded to 3.6.18",
 }
@@ -134,6 +135,7 @@ def test_messages_help_dashboard_and_docs_are_in_the_words_of_an_operator():
         "{name} works, but {where} needs attention",
         "A member ends for another known reason",
         "Repair it, least loss first.",
+        "Find out why, then run the same command again:",
         "Plan: upgrade 3.6.18 – save a snapshot",
     ],
 )

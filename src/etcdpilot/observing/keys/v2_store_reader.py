@@ -19,7 +19,7 @@ from etcdpilot.etcd.cluster_connection import ClusterConnection
 from etcdpilot.etcd.v2 import v2_client as v2_api
 from etcdpilot.etcd.v2.v2_store_client import V2Client
 from etcdpilot.hosts.data_directory.v2_store import HIDDEN, hidden_keys
-from etcdpilot.model.advice import Command, Remedy
+from etcdpilot.model.advice import THEN_AGAIN, Command, Remedy
 from etcdpilot.model.errors import ClusterFailed, HostFailed
 from etcdpilot.model.etcd.v2_api import V2Content, V2Logins, V2Node, V2Store
 from etcdpilot.observing.members.member_status import read_a_key
@@ -112,8 +112,9 @@ async def v2_client(connection: ClusterConnection, member: str) -> AsyncIterator
 
 def how_to_log_in() -> Remedy:
     return Remedy(
-        "The v2 API has its own users. Give the password of its user root, then run this again:",
+        "The v2 API has its own users. Give the password of its user root:",
         Command.shell("export ETCDPILOT_V2_USER=root:PASSWORD"),
+        THEN_AGAIN,
     )
 
 

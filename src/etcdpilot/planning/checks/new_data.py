@@ -9,7 +9,7 @@ from typing import Literal
 
 from msgspec import Struct
 
-from etcdpilot.model.advice import Advice, Remedy
+from etcdpilot.model.advice import THEN_AGAIN, Advice, Remedy
 from etcdpilot.model.code_names import DATABASE_FULL
 from etcdpilot.model.etcd.peer_urls import urls_in
 from etcdpilot.model.etcd.space import MIB, QUOTA_OPTION, is_full
@@ -111,7 +111,7 @@ def small_quota(new: NewData) -> Iterator[Refusal | Advice]:
         yield Refusal(
             f"{sizes}.",
             "The restored cluster would refuse writes.",
-            Remedy(new.larger_quota, "Then run the same command again."),
+            Remedy(new.larger_quota, THEN_AGAIN),
             DATABASE_FULL,
         )
     elif is_full(needed, member.quota):

@@ -3,7 +3,7 @@
 from collections.abc import Iterator
 
 from etcdpilot.libs.identifiers import as_hex
-from etcdpilot.model.advice import Command, Remedy
+from etcdpilot.model.advice import THEN_AGAIN, Command, Remedy
 from etcdpilot.model.plans.plans import PlanningInput, Refusal
 from etcdpilot.model.spec.pod_manager import Kubectl
 from etcdpilot.model.spec.pod_spec import PodsSpec
@@ -34,8 +34,9 @@ def takeover_refusals(inputs: PlanningInput) -> Iterator[Refusal]:
         Remedy(
             "Finish the move:",
             Command("migrate --pods {}/{}", wanted.pods.namespace, name),
-            "Or, if no Service was switched yet, remove the new members, and run this again:",
+            "Or, if no Service was switched yet, remove the new members:",
             *(in_chart(Command("member remove {}", each), wanted.pods, name) for each in ours),
+            THEN_AGAIN,
         ),
         "I2",
     )

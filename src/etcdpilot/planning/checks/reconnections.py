@@ -8,7 +8,7 @@ the plan started them.
 from collections.abc import Sequence
 from copy import replace
 
-from etcdpilot.model.advice import Act, Command, Remedy, instruct
+from etcdpilot.model.advice import THEN_AGAIN, Act, Command, Remedy, instruct
 from etcdpilot.model.code_names import WOULD_LOSE_WRITES
 from etcdpilot.model.next_step import Topic
 from etcdpilot.model.plans.plans import Refusal
@@ -88,9 +88,7 @@ def stop_first(running: Sequence[DataCopy], how: str, at_stake: Sequence[DataCop
     return Refusal(
         f"{names} {runs} {how}, and this change could connect the members.",
         f"Then a leader could overwrite the data of {listed(tuple(x.name for x in at_stake))}.",
-        Remedy(
-            f"{names} must be stopped first.", *map(way_to_stop, running), "Then run this again."
-        ),
+        Remedy(f"{names} must be stopped first.", *map(way_to_stop, running), THEN_AGAIN),
         "I7",
     )
 

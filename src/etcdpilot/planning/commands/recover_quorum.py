@@ -5,7 +5,7 @@ from copy import replace
 
 from msgspec import Struct
 
-from etcdpilot.model.advice import Command, Remedy
+from etcdpilot.model.advice import THEN_AGAIN, Command, Remedy
 from etcdpilot.model.code_names import (
     NEEDED_HOST_UNREACHABLE,
     NO_MEMBER_HAS_DATA,
@@ -203,8 +203,9 @@ def still_has_quorum(inputs: PlanningInput) -> Refusal:
     remedy = Remedy(
         "To check the data of the members:",
         Command("doctor --deep"),
-        "If the data of most members is damaged although they run, stop them, and run this again:",
+        "If the data of most members is damaged although they run, stop them:",
         Command("down"),
+        THEN_AGAIN,
     )
     return replace(nothing_to_recover(inputs), remedy=remedy)
 

@@ -6,7 +6,7 @@ in an export. A backup with all v2 keys is taken first.
 
 from msgspec import Struct
 
-from etcdpilot.model.advice import Command, Remedy
+from etcdpilot.model.advice import THEN_AGAIN, Command, Remedy
 from etcdpilot.model.etcd.v2_api import V2Content
 from etcdpilot.model.etcd.v2_summary import digest_of, summary
 from etcdpilot.model.plans.plans import Plan, PlanningInput, Refusal
@@ -69,7 +69,7 @@ def unread(content: V2Content) -> Refusal | None:
         )
     else:
         return None
-    remedy = Remedy("Find the cause, then run the same command again:", Command("doctor"))
+    remedy = Remedy("Find the cause:", Command("doctor"), THEN_AGAIN)
     return Refusal("The v2 store cannot be read completely.", why, remedy, "I20")
 
 

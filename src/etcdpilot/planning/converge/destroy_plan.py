@@ -8,7 +8,7 @@ last, so a run that was interrupted is finished by the next one.
 from collections.abc import Iterator
 from typing import assert_never
 
-from etcdpilot.model.advice import Command, Remedy
+from etcdpilot.model.advice import THEN_AGAIN, Command, Remedy
 from etcdpilot.model.etcd.database_files import DEADLINE
 from etcdpilot.model.knowledge import Absent, Known, Unknown
 from etcdpilot.model.plans.plans import Plan, PlanningInput, Refusal
@@ -213,7 +213,7 @@ def missing_member_refusals(inputs: PlanningInput, machines: list[MemberSpec]) -
             former = Remedy(
                 "If the member that runs there was removed from the cluster before, stop it on its host:",
                 *dict.fromkeys(stops),
-                "Then run this again.",
+                THEN_AGAIN,
             )
         yield Refusal(
             f"The running cluster {wanted.name} has members that the cluster file lacks: {listed(tuple(missing))}.",

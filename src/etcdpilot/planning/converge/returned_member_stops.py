@@ -8,7 +8,7 @@ members, and the others are freed.
 from collections.abc import Iterator
 from copy import replace
 
-from etcdpilot.model.advice import Act, Command, Remedy
+from etcdpilot.model.advice import THEN_AGAIN, Act, Command, Remedy
 from etcdpilot.model.knowledge import Known
 from etcdpilot.model.plans.plans import PlanningInput, Refusal
 from etcdpilot.model.sentences import listed
@@ -78,8 +78,9 @@ def returned_refusals(inputs: PlanningInput) -> Iterator[Refusal]:
                 f"{name} runs with the data {BEFORE_RESTORE}, and etcdpilot cannot stop it.",
                 "It was started by hand, not by systemd.",
                 Remedy(
-                    f"Stop it on {inputs.wanted.machine(name).host}, then run this again:",
+                    f"Stop it on {inputs.wanted.machine(name).host}:",
                     Command.shell("kill {}", pid).doing(Act.STOP, on=[name]),
+                    THEN_AGAIN,
                 ),
                 "I1",
                 members=(name,),

@@ -83,7 +83,7 @@ def advice_against_loss(chosen: ChosenSource, options: RestoreOptions) -> Remedy
     if read.failures.keys() - read.damage.keys():
         hint = "If the cause above can be removed, such as a full disk on this machine, do that and run this again."
     elif read.copy_errors:
-        hint = "Nothing is lost if its files can be copied. Fix this, and run this again:"
+        hint = "Nothing is lost if its files can be copied. Fix the following, and run this again."
     remedy = Remedy(hint, copy_failure_advice(read))
     if read.stores.unexamined:
         unread = (f"  {name}: {why}" for name, why in read.stores.unexamined.items())

@@ -11,7 +11,7 @@ from typing import NamedTuple
 
 from etcdpilot.etcd.transport.probe_deadlines import scaled
 from etcdpilot.model.addresses import MemberUrl
-from etcdpilot.model.advice import Act, Command, Remedy, instruct
+from etcdpilot.model.advice import THEN_AGAIN, Act, Command, Remedy, instruct
 from etcdpilot.model.errors import HostFailed
 from etcdpilot.model.etcd.peer_urls import urls_in
 from etcdpilot.model.plans.plans import Plan, Refusal
@@ -208,7 +208,7 @@ async def reach_refusal(member: PeerEnd, peers: Sequence[PeerEnd]) -> Refusal | 
     return Refusal(
         f"{member.name} cannot rejoin: it and its peers do not reach each other.",
         "\n".join(lines),
-        Remedy(remedy, "Then run this command again."),
+        Remedy(remedy, THEN_AGAIN),
         "REF-017",
         members=(member.name,),
         facts={"peer_urls": sorted(urls)},

@@ -5,7 +5,7 @@ from contextlib import aclosing
 from copy import replace
 from datetime import timedelta
 
-from etcdpilot.model.advice import Command, Remedy
+from etcdpilot.model.advice import THEN_AGAIN, Command, Remedy
 from etcdpilot.model.code_names import WOULD_LOSE_WRITES
 from etcdpilot.model.errors import ClusterFailed, HostFailed, StalePlanError, VotersDiffer
 from etcdpilot.model.next_step import RESTORES
@@ -76,7 +76,7 @@ async def follow_plans(
         raise StalePlanError(
             f"The change is not finished after {attempts} plans.",
             why="The cluster needed further steps after each of them.",
-            remedy=Remedy("Find out why, then run the same command again:", Command("doctor")),
+            remedy=Remedy("Find out why:", Command("doctor"), THEN_AGAIN),
         )
     assert first is not None
     operation_guard.close_finished_operations(stage.context, change.command, plan)

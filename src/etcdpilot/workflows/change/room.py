@@ -15,7 +15,7 @@ from typing import TYPE_CHECKING, NamedTuple
 from etcdpilot.drivers.driver_registry import driver_of
 from etcdpilot.hosts.data_directory.disk_usage import disk_use, disks_of
 from etcdpilot.hosts.scripts.failed_start_scripts import RunScript
-from etcdpilot.model.advice import Command, Remedy
+from etcdpilot.model.advice import THEN_AGAIN, Command, Remedy
 from etcdpilot.model.code_names import TOO_LITTLE_DISK_SPACE
 from etcdpilot.model.errors import HostFailed
 from etcdpilot.model.etcd.answers import MemberStatus
@@ -98,7 +98,7 @@ async def room_refusals(
     refusal = Refusal(
         f"There is not enough space for the new data of {listed(names)}.",
         "\n".join((*map(describe_shortage, short), reason)),
-        Remedy(*map(advice_to_enlarge, short), *ways_to_free, "Then run this command again."),
+        Remedy(*map(advice_to_enlarge, short), *ways_to_free, THEN_AGAIN),
         TOO_LITTLE_DISK_SPACE,
         members=names,
         facts={"disks": list(map(shortage_document, short))},

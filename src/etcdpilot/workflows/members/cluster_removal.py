@@ -351,7 +351,7 @@ def require_all_reached(names: tuple[str, ...], only_host: str) -> None:
             f"{listed(names)} could not be reached, so etcd is still installed there.",
             why="etcd was removed from all other hosts.",
             remedy=Remedy(
-                "When the host is back, run this again:",
+                "When the host is back:",
                 Command("destroy", again=True),
                 "If the machine is gone for good:",
                 Command("destroy", again=True).option("--lost", *names),
@@ -368,9 +368,7 @@ def archive(root: Path, cluster: str, now: datetime) -> Path:
             raise Busy(
                 f"{root} cannot be renamed yet, because `upkeep run` is still using it.",
                 why="Everything else is done.",
-                remedy=Remedy(
-                    "Wait until it has finished, then run this again:", Command("destroy")
-                ),
+                remedy=Remedy("Wait until it has finished. Then:", Command("destroy")),
             )
         RecordDirectory(place.parent).make()
         rename_durably(root, place)

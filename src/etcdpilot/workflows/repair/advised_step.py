@@ -66,7 +66,7 @@ async def with_foreign_step(cluster: Cluster, diagnosis: Diagnosis) -> Diagnosis
         platform = await foreign_platform(cluster, diagnosis, Attempts(), None)
         step = await next_step_of(platform, None)
     except HostFailed as error:  # the findings hold without this look
-        again = Remedy("No repair could be chosen. Run this again:", Command("doctor"))
+        again = Remedy("No repair could be chosen. Look again:", Command("doctor"))
         step = ManualTask(diagnosis.findings[0], again)
         diagnosis = replace(diagnosis, unchecked=(*diagnosis.unchecked, error.what))
     return replace(diagnosis, next_step=step)

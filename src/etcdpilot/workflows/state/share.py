@@ -8,7 +8,7 @@ from pathlib import Path
 
 from etcdpilot.clusterfile.loaded import FilePlace
 from etcdpilot.files.user_files import folder_of, read_text
-from etcdpilot.model.advice import Command, Remedy
+from etcdpilot.model.advice import THEN_AGAIN, Command, Remedy
 from etcdpilot.model.errors import Refused, SpecError
 from etcdpilot.model.reports.shared_state_results import ExposedSecret, SharedFrom, SharingPlan
 from etcdpilot.model.spec.cluster_spec import ClusterSpec
@@ -126,8 +126,11 @@ def require_present_file(before: SharedDocument, vault: Vault, path: Path) -> No
         raise Refused(
             f"{path} is from before a key was removed from the state.",
             why="Its `state.signed-by` is an earlier one, and its `state.encrypt-to` has other keys.",
-            remedy=f"{PULL} Otherwise write these keys into `state.encrypt-to`, and run this again:\n"
-            + "\n".join(f"    - {each}" for each in before.recipients),
+            remedy=Remedy(
+                f"{PULL} Otherwise write these keys into `state.encrypt-to`:",
+                *(f"    - {each}" for each in before.recipients),
+                THEN_AGAIN,
+            ),
             code="TOOL-005",
         )
 

@@ -10,7 +10,7 @@ from pathlib import Path
 from etcdpilot.files.environment import NETWORK_SETTINGS, may_be_secret
 from etcdpilot.files.permissions import find_weakness, own_code, user_name
 from etcdpilot.model.addresses import PROXIES
-from etcdpilot.model.advice import Advice, Command, Remedy
+from etcdpilot.model.advice import THEN_AGAIN, Advice, Command, Remedy
 from etcdpilot.model.errors import Refused, SpecError
 from etcdpilot.model.spec.backup_settings import plain_schedule
 from etcdpilot.planning.commands.maintenance_tasks import default_schedule
@@ -61,8 +61,9 @@ def require_named_kubernetes(chosen: Cluster) -> None:
             f"A timer would not know in which Kubernetes {chosen.wanted.name} runs.",
             why="It has no $KUBECONFIG, and the current context of kubectl can change.",
             remedy=Remedy(
-                "Write this below `hosts.kubernetes` in the cluster file, then run this again:",
+                "Write this below `hosts.kubernetes` in the cluster file:",
                 *(f"    {key}: {json.dumps(value)}" for key, value in keys.items()),
+                THEN_AGAIN,
             ),
         )
 

@@ -12,7 +12,7 @@ from etcdpilot.files.permissions import require_private, user_name
 from etcdpilot.files.secret_files import keep_out_of_git
 from etcdpilot.files.user_files import read_text
 from etcdpilot.libs.envelope.age_keys import public_key_of
-from etcdpilot.model.advice import Command, Remedy
+from etcdpilot.model.advice import THEN_AGAIN, Command, Remedy
 from etcdpilot.model.errors import SpecError
 from etcdpilot.model.inputs import DECRYPTION_KEY
 from etcdpilot.model.spec.backup_settings import BackupSpec
@@ -80,7 +80,7 @@ def key_for(file: Path) -> RecoveryKey:
         creating = Command.shell("mkdir -p {}", file.parent)
         raise SpecError(
             f"{file} cannot be written: there is no directory {file.parent}.",
-            remedy=Remedy("Create it, and run this again:", creating),
+            remedy=Remedy("Create it:", creating, THEN_AGAIN),
         )
     if not os.access(file.parent, os.W_OK | os.X_OK):
         raise SpecError(

@@ -14,7 +14,7 @@ from etcdpilot.hosts.concurrency import gather_all
 from etcdpilot.hosts.data_directory.member_data import MemberData
 from etcdpilot.kube.api_types import KubeFailed
 from etcdpilot.kube.objects import name_of, part
-from etcdpilot.model.advice import Remedy
+from etcdpilot.model.advice import THEN_AGAIN, Remedy
 from etcdpilot.model.errors import EtcdpilotError, Refused
 from etcdpilot.model.knowledge import Known
 from etcdpilot.model.reports.copies import Copies, DataCopy, judged
@@ -181,9 +181,7 @@ class ChartRepair:
             raise Refused(
                 "The rollout would go on, and delete the data of pods that the quorum needs.",
                 why="Without claims, it needs three members, and a readiness probe that asks etcd.",
-                remedy=Remedy(
-                    "Pause it, then run this command again:", patch.plus("-p {}", ON_DELETE)
-                ),
+                remedy=Remedy("Pause it:", patch.plus("-p {}", ON_DELETE), THEN_AGAIN),
                 code="POD-011",
             )
 
@@ -239,7 +237,7 @@ class ChartRepair:
         if values:
             raise Refused(
                 "All pods must stop for this repair. They would then lose their data, or not start.",
-                remedy=Remedy(helm_values(*values), "Then run this command again."),
+                remedy=Remedy(helm_values(*values), THEN_AGAIN),
                 code="POD-011",
             )
 

@@ -14,7 +14,7 @@ from etcdpilot.diagnosing.database.history_rules import answering_copies
 from etcdpilot.diagnosing.wording.option_edits import target_of
 from etcdpilot.hosts.data_directory.member_data import STAGING, MemberData
 from etcdpilot.hosts.foreign.foreign_member import ForeignMember
-from etcdpilot.model.advice import Command, Remedy
+from etcdpilot.model.advice import THEN_AGAIN, Command, Remedy
 from etcdpilot.model.code_names import NO_LOGIN
 from etcdpilot.model.edits import KubeadmEdit, MemberEdit, ServiceEdit
 from etcdpilot.model.facts import Fix
@@ -237,7 +237,7 @@ class ServiceMembers(ForeignMembers):
         for member in self.founders:
             if obstacle := why_not_rebuilt(member, self.founders):
                 what = f"{member.name} on {member.machine.name} cannot be rebuilt: {obstacle}"
-                yield ManualTask(cause, Remedy(what, "Then run this again."))
+                yield ManualTask(cause, Remedy(what, THEN_AGAIN))
 
     def task(self, fault: Finding) -> ManualTask:
         """Return the task for a fault that `repair` cannot cure.

@@ -6,7 +6,7 @@ from contextlib import nullcontext
 from dataclasses import dataclass, field
 
 from etcdpilot.hosts.foreign.foreign_member import ForeignMember
-from etcdpilot.model.advice import Command, Remedy
+from etcdpilot.model.advice import THEN_AGAIN, Command, Remedy
 from etcdpilot.model.errors import Refused
 from etcdpilot.model.spec.other_managers import Supervisord
 from etcdpilot.model.state.installed import InstalledMember
@@ -41,7 +41,7 @@ class ServiceSupervisor:
         raise Refused(
             f"{member.where} is stopped on {member.machine.name}, but an etcd still uses {member.data}.",
             why="It was started in another way, or has outlasted the script that started it.",
-            remedy=Remedy("End it there, then run this again:", Command.shell("ps -fC etcd")),
+            remedy=Remedy("End it there. To find it:", Command.shell("ps -fC etcd"), THEN_AGAIN),
             code="REF-044",
         )
 

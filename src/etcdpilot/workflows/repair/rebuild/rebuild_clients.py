@@ -9,7 +9,7 @@ from etcdpilot.backups.v2_backups import export_v2
 from etcdpilot.diagnosing.members.option_risks import EMPTY_RESTART, founding_again
 from etcdpilot.files.atomic_writes import write_private
 from etcdpilot.hosts.data_directory.member_data import new_stamp
-from etcdpilot.model.advice import REPAIR_ON_HOSTS, Command, Remedy
+from etcdpilot.model.advice import REPAIR_ON_HOSTS, THEN_AGAIN, Command, Remedy
 from etcdpilot.model.errors import ClusterFailed
 from etcdpilot.model.sentences import listed
 from etcdpilot.model.state.rebuild_record import WrittenCluster
@@ -67,7 +67,7 @@ async def wait_for_new_cluster(site: RebuildSite, written: Mapping[str, WrittenC
         await asyncio.sleep(LOOK_SECONDS)
     raise ClusterFailed(
         "The control plane was not started, because the rebuilt etcd has no quorum.",
-        remedy=Remedy("Find the cause, then run this command again:", Command("doctor")),
+        remedy=Remedy("Find the cause:", Command("doctor"), THEN_AGAIN),
     )
 
 
