@@ -25,7 +25,8 @@ etcdpilot explain 'etcdserver: mvcc: database space exceeded'
 etcdpilot explain TLS-003
 ```
 
-In an outage, [start with `doctor`](../recover/outage.md).
+In an outage, [start with `doctor`](../recover/outage.md). [`repair`](../recover/repair.md) cures the common faults, such as
+[a full database](../recover/repair.md#the-database-is-full).
 
 The tables have one wording of each message. `…` stands for any text, and "it" is the member that logs the message.
 `explain` knows the wordings of etcd 3.4 to 3.7, and also the internal and the harmless messages."""

@@ -103,6 +103,19 @@ def test_two_lost_members_are_replaced_during_an_upgrade_to_the_next_minor_relea
     assert len(voters(user)) == 5
 
 
+@pytest.mark.parametrize("lost", [[1], [1, 2]])
+def test_lost_members_move_to_the_hosts_that_are_named_in_advance(begin, lost):
+    user = begin()
+    for place in lost:
+        fault(user, "lose", place)
+    names = " ".join(f"--lost etcd-{place}" for place in lost)
+    hosts = HOSTS[3 : 3 + len(lost)]
+    result = user.type(f"repair --yes --rebuild {names} --new-host {' '.join(hosts)}")
+    assert result.code == 0, user.transcript[-1]
+    assert voters(user) == ["etcd-0", "etcd-1", "etcd-2"]
+    assert all(host in str(user.site.read()["members"]) for host in hosts)
+
+
 def test_a_restart_that_needs_a_lost_member_suggests_its_replacement(begin):
     user = begin()
     fault(user, "lose", 0)
