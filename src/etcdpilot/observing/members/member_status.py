@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Awaitable, Callable, Iterable, Set
 from copy import replace
+from functools import partial
 from typing import TYPE_CHECKING
 
 from etcdpilot.etcd.call_errors import Denied, EtcdError
@@ -155,7 +156,7 @@ async def ask_all(
     )
     members, raised, statuses = await asyncio.gather(
         member_list(connection, within, asking),
-        unless_in_vain(alarms(connection, within), asking, may_have_quorum),
+        unless_in_vain(partial(alarms, connection, within), asking, may_have_quorum),
         asking,
     )
     answering = [name for name, status in statuses if isinstance(status, Known)]
@@ -194,13 +195,13 @@ async def statuses_of(
 
 
 async def unless_in_vain[Value](
-    request: Awaitable[Known[Value] | Unknown],
+    request: Callable[[], Awaitable[Known[Value] | Unknown]],
     asking: Awaitable[Statuses],
     may_answer: Callable[[Known[MemberStatus] | Unknown], bool],
 ) -> Known[Value] | Unknown:
     """A request tries one endpoint after the other until its time is up. Stop waiting for it once
     the statuses show that no member may answer it."""
-    task = asyncio.ensure_future(request)
+    task = asyncio.ensure_future(request())
     try:
         statuses = [each for _, each in await asking]
         if task.done() or any(map(may_answer, statuses)):
@@ -231,11 +232,11 @@ async def member_list(
     may_list = has_logged_in if connection.user else is_awake
     agreed, remembered = await asyncio.gather(
         unless_in_vain(
-            listed(connection, within, linearizable=True),
+            partial(listed, connection, within, linearizable=True),
             asking,
             lambda status: may_list(status) and may_have_quorum(status),
         ),
-        unless_in_vain(listed(connection, within, linearizable=False), asking, may_list),
+        unless_in_vain(partial(listed, connection, within, linearizable=False), asking, may_list),
     )
     return agreed if isinstance(agreed, Known) else remembered
 
