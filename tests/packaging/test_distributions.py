@@ -12,7 +12,14 @@ from pathlib import Path
 import pytest
 
 from lab.support.local.commands import Folder
-from tests.support.command_blocks import blocks_of
+from tests.support.command_blocks import (
+    DOCS,
+    TUTORIAL_ON_HOSTS,
+    blocks_in,
+    blocks_of,
+    sections_of,
+    type_blocks,
+)
 
 ROOT = Path(__file__).parents[2]
 DIST = ROOT / "dist"
@@ -62,22 +69,33 @@ def test_the_installation_commands_work_as_printed(place: Folder) -> None:
         run(place, block)
 
 
-def test_an_installed_wheel_builds_saves_and_restores_a_cluster(
-    place: Folder, tmp_path: Path
-) -> None:
-    """In an activated virtual environment, as most people have it."""
+def install_wheels(folder: Folder) -> None:
     (wheel,) = DIST.glob("etcdpilot-*.whl")
     (client,) = DIST.glob("etcdpilot_client-*.whl")
-    here = Folder.at(tmp_path, HOME=str(tmp_path))
+    run(
+        folder,
+        f"v/bin/pip install -q '{client}'\n"
+        "v/bin/python -c 'import etcdpilot; etcdpilot.SyncClient'\n"
+        "if v/bin/pip show -q pydantic; then exit 1; fi\n"
+        f"v/bin/pip install -q '{wheel}'",
+    )
+
+
+def install_from_git(folder: Folder) -> None:
+    run(folder, f"v/bin/pip install -q 'git+{ROOT.as_uri()}'")
+
+
+@pytest.mark.parametrize("install", [install_wheels, install_from_git])
+def test_the_tutorial_works_outside_the_checkout(install, tmp_path: Path) -> None:
+    """In an activated virtual environment, as most people have it."""
+    steps = sections_of(DOCS / "start/tutorial.md")
+    del steps[TUTORIAL_ON_HOSTS]
+    blocks = blocks_in("".join(steps.values()))
+    here = Folder.at(tmp_path, HOME=str(tmp_path), PATH=f"{tmp_path}/v/bin:/usr/bin:/bin")
     try:
-        run(
-            here,
-            f"{sys.executable} -m venv v && . v/bin/activate && pip install -q '{client}'\n"
-            "python -c 'import etcdpilot; etcdpilot.SyncClient'\n"
-            "if pip show -q pydantic; then exit 1; fi\n"
-            f"pip install -q '{wheel}[local]'\n"
-            "etcdpilot up && etcdpilot kv put a b && etcdpilot backup save\n"
-            "etcdpilot kv del a && etcdpilot restore latest --yes && etcdpilot kv get a",
-        )
+        run(here, f"{sys.executable} -m venv v")
+        install(here)
+        shown = type_blocks(blocks, tmp_path, here.environment, cluster="dev")
     finally:
         here.destroy()
+    assert "/orders/2" in shown.rpartition("is restored and verified")[2]
