@@ -85,12 +85,13 @@ EXIT_CODES = {
     1: "`status`, `doctor` and other commands that check something: a check failed. A change: its steps are done, "
     "but the cluster is not healthy yet, for example because a member was down before. "
     "`recover data PATH`: the snapshot is written, but may lack something.",
-    2: "The cluster file or the command line is wrong. Nothing was changed.",
+    2: "The cluster file or the command line is wrong. Nothing was changed. `lint`: it lacks a file that it needs.",
     3: "Refused: the change would break a [promise](promises.md), somebody declined it, or another "
-    "command is changing the cluster.",
+    "command is changing the cluster. `repair`: [a question](../recover/outage.md#questions-that-only-you-can-answer) "
+    "needs your answer.",
     4: "The cluster changed after the plan was made, or the command lost its lock on the cluster. Run the command "
     "again. If you saved the plan, save a new one first.",
-    5: "A host failed or cannot be reached. Run the command again when it is back.",
+    5: "A host or a store failed, or cannot be reached. Run the command again when it is back.",
     6: "etcd answered with an error, or not at all. Or a member that should work after a change does not.",
     70: "A bug in etcdpilot. The message names a file with details.",
     124: "`--timeout` has expired. Run the command again to continue.",
