@@ -99,7 +99,8 @@ def state_outdatedness(
     is_settled = bool(newest.parts)
     if context.wanted.abilities.follows_manager:
         is_settled |= newest.made.command not in RESTORES
-        is_replaced = context.identity.cluster_id not in newest.cluster_ids[-1:]
+        # A rebuild without a cluster file writes no generation, so this state may be the newer one.
+        is_replaced = set(newest.cluster_ids[-1:]).isdisjoint(cluster_ids_of(context.state))
         differing = [CLUSTER_ID] if is_settled and is_replaced else []
     if is_settled and not differing:
         return None
