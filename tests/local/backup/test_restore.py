@@ -228,10 +228,12 @@ def test_a_cluster_comes_back_in_another_size_and_into_another_cluster(
     up(cluster, NEWEST)
     snapshot = saved(cluster)
     cluster.name_members(1)
+    cluster.run("apply", "--yes", "--allow-removal", "etcd-0", "--allow-removal", "etcd-2")
     cluster.run("restore", "s.db", "--yes")
     require_healthy(cluster, 1)
     assert list(cluster.members()) == ["etcd-1"] and len(cluster.renamed_data_directories()) == 3
     cluster.name_members(0, 1, 2, 3, 4)
+    cluster.run("apply", "--yes")
     cluster.run("restore", "s.db", "--yes")
     require_healthy(cluster, 5)
     assert cluster.compared_with(snapshot).differences == ()
@@ -262,6 +264,10 @@ def test_a_member_that_was_down_during_a_restore_never_joins_the_restored_cluste
     cluster.run("restore", "s.db", "--lost", "etcd-2", "--yes")
     shutil.rmtree(home, ignore_errors=True)
     (cluster.path / "gone").rename(home)
+    refused = subprocess.run(
+        ["/bin/sh", home / "run"], capture_output=True, text=True, timeout=60, check=False
+    )
+    Path(refused.stderr.partition("all the same: touch ")[2].strip()).touch()
     ghost = subprocess.Popen(
         ["/bin/sh", str(home / "run")],
         stdin=subprocess.DEVNULL,

@@ -262,7 +262,7 @@ def test_doctor_advises_to_continue_an_interrupted_restore(cluster: Restoring) -
     findings = cluster.run("doctor", "-o", "json", code=1).document["findings"]
     assert "CLU-027" not in {each["rule"] for each in findings}
     (advice,) = (each["commands"] for each in findings if each["severity"] == "critical")
-    continuing, cancelling = (command["argv"][1:] for command in advice)
+    continuing, cancelling = sorted(command["argv"][1:] for command in advice)
     assert cancelling == ["restore", "--cancel"]
     cluster.run(*continuing, "--yes")
     require_healthy(cluster, 1)

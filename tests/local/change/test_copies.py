@@ -222,8 +222,12 @@ def test_no_member_is_filled_while_the_others_differ(cluster):
 @only_long
 def test_a_leader_that_a_majority_contradicts_fills_no_member(cluster):
     with_options(cluster, "{snapshot-count: 5}")
-    spoil_value(cluster, cluster.leader())
-    cluster.add(3, code=None)
+    wrong = cluster.leader()
+    spoil_value(cluster, wrong)
+    assert cluster.add(3, code=None).code
+    assert cluster.states().get("etcd-3") != "voting"
+    cluster.run("repair", "--yes", "--member", min({"etcd-0", "etcd-1"} - {wrong}))
+    cluster.add(3)
     assert value_at(cluster, 3, "kept") == b"from the beginning"
 
 
