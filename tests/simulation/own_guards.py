@@ -12,7 +12,7 @@ from lab.generators.simulate.sequence import settle
 from lab.generators.simulate.site import AUTH
 from lab.generators.simulate.terminal import KILLED
 from lab.generators.simulate.user import LOCKED
-from tests.simulation.story_steps import must
+from tests.simulation.story_steps import apply_quota, must
 
 KEY = b"/after-the-backup"
 RECOVER = "recover quorum --lost etcd-0 --lost etcd-1"
@@ -193,9 +193,7 @@ def interruption_and_other_copy(user):
 
 def quota(user):
     """The restore shows a higher one, and writes it into the cluster file."""
-    with user.site.editing() as document:
-        document["etcd"]["options"] = {"quota-backend-bytes": 2000}
-    must(user, "apply")
+    apply_quota(user, 2000)
     assert "+ etcd.options.quota-backend-bytes" in must(user, "restore latest").partition("✓")[0]
 
 

@@ -13,7 +13,7 @@ from lab.generators.simulate.second_machine import clone_of, put_in_place
 from lab.generators.simulate.variants import HOSTS, NEW, OLD, OLD_PATCHED
 from lab.generators.simulate.world.machine import FATAL_OPTION
 from lab.support.extent import long_case, only_long
-from tests.simulation.story_steps import must, wait
+from tests.simulation.story_steps import apply_quota, must, wait
 
 UPKEEP = "upkeep run --only certificates"
 QUOTA = "quota-backend-bytes"
@@ -207,9 +207,7 @@ def test_a_restore_shows_and_takes_a_higher_quota_only_if_the_backup_needs_it(
     begin, before, restored
 ):
     user = begin(members=1)
-    with user.site.editing() as document:
-        document["etcd"]["options"] = {"quota-backend-bytes": before}
-    must(user, "apply")
+    apply_quota(user, before)
     with user.site.editing() as document:
         document["etcd"]["options"] = {"quota-backend-bytes": 1 << 30, "max-txn-ops": 200}
     said = must(user, "restore latest").partition("Type the name")[0]
@@ -230,9 +228,7 @@ def test_missing_keys_come_back_while_an_edit_that_turns_tls_off_is_pending(begi
 
 def with_small_quota(user, **pending):
     """Apply a quota that no snapshot fits into, and leave these options pending."""
-    with user.site.editing() as document:
-        document["etcd"]["options"] = {QUOTA: 2000}
-    must(user, "apply")
+    apply_quota(user, 2000)
     with user.site.editing() as document:
         document["etcd"]["options"] |= {"max-txn-ops": 200} | pending
 

@@ -43,7 +43,7 @@ FIXED = {
     r"(?m)^… .*\n": "",
     r"\b\d+ (?:s|min|minutes?) old": "20 minutes old",
     r"(?<=\t)\d+ (?:s|min)(?=\t|\n)": "20 min",
-    r"[\d.]+ MiB(?= of 4.0 MiB)": "4.6 MiB",
+    r"[\d.]+ MiB(?= of 5.0 MiB)": "4.6 MiB",
     r"(?<=at least )\d+(?= old revisions)": "1089",
     r"(?<=history before revision )\d+": "95",
     r"(?<=  rev )\d{4}\b": "1098",

@@ -134,12 +134,17 @@ def test_a_higher_quota_ends_the_alarm_also_after_an_interruption(cluster, membe
     cluster.begin_with(members, "--no-tls")
     for number in range(4):
         cluster.run("kv", "put", f"/{number}", "x" * 100_000)
+    cluster.run("defrag", "--all", "--yes")
     cluster.edit("etcd:\n", "etcd:\n  options: {quota-backend-bytes: 100000}\n")
+    assert "does not fit" in cluster.run("apply", "--yes", code=3).err
+    cluster.edit("100000", "500000")
     cluster.run("apply", "--yes")
-    assert "etcdpilot repair" in cluster.run("kv", "put", "/more", "x", code=None).err
-    said = cluster.run("recover", "nospace", "--yes", code=6).err
-    cluster.edit("100000", re.search(r"`(\d+MiB)`", said)[1])
+    too_much = ("kv", "put", "/more", "x" * 90_000)
+    assert "etcdpilot repair" in cluster.run(*too_much, code=None).err
+    said = cluster.run("recover", "nospace", "--yes", code=1).err
+    assert cluster.run(*too_much, code=None).code
+    cluster.edit("500000", re.search(r"`(\d+MiB)`", said)[1])
     steps = cluster.run("plan", "-o", "json").document["steps"]
     assert cluster.run_and_kill(f"before:{len(steps)}", "apply", "--yes").code == KILLED
     assert "disarm" in cluster.run("apply", "--yes").out
-    cluster.run("kv", "put", "/more", "x" * 90_000)
+    cluster.run(*too_much)

@@ -142,11 +142,12 @@ def test_a_full_database(shop, rewrite):
     # The quota comes last. The size at which a growing database is full depends on timing.
     Restoring.run_with_client(shop, write_history)
     shop.run("defrag", "--all", "--yes")
-    shop.edit("etcd:\n", "etcd:\n  options: {quota-backend-bytes: 4MiB}\n")
+    shop.edit("etcd:\n", "etcd:\n  options: {quota-backend-bytes: 5MiB}\n")
     shop.run("apply", "--yes")
     shop.run("member", "move-leader", "etcd-0")
     first = f"https://127.0.0.1:{shop.ports[0][0]}"
-    assert shop.run("ctl", "--", "--endpoints", first, "put", "/report", "y", code=None).code
+    writing = ("ctl", "--", "--endpoints", first, "put", "/report")
+    assert shop.run(*writing, stdin="y" * 1_000_000, code=None).code
     terminal.remark("A client has written one large key again and again.")
     terminal.type("etcdpilot doctor", code=1)
     terminal.type("etcdpilot repair", "y")

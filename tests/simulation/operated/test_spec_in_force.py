@@ -8,6 +8,7 @@ from etcdpilot.libs.envelope.age_keys import new_identity, public_key_of
 from etcdpilot.model.plans.events import Done
 from lab.generators.simulate.operated.sequences import follow_next_steps, happen
 from lab.support.extent import QUICK, only_long
+from tests.simulation.story_steps import before_it_grew
 
 pytestmark = pytest.mark.skipif(QUICK, reason="the quick set has a sample of the sequences")
 
@@ -75,7 +76,8 @@ def test_a_restore_brings_back_the_members_that_ran_and_not_those_of_a_waiting_s
 
 def test_a_restore_that_needs_a_higher_quota_names_the_patch_and_then_takes_it(owner):
     owner.edit({"etcd": {"options": {"quota-backend-bytes": "2000"}}})
-    owner.round()
+    with before_it_grew(owner):
+        owner.round()
     for member in range(3):
         happen(owner, "wipe", member)
     happen(owner, "request")

@@ -352,6 +352,13 @@ REFUSALS: dict[str, Explanation] = {
         "A revocation list has only serial numbers, so the certificate stays valid.",
         "Put the client's present certificate back where `pki client` wrote it, or run `etcdpilot pki rotate-ca`.",
     ),
+    "REF-068": Explanation(
+        "The database does not fit into a lower quota",
+        "A member would start with a lower `quota-backend-bytes` than the members have now, and the database "
+        "already fills it. Without that option, the quota is 2 GiB.",
+        "One such member raises the alarm NOSPACE, and the whole cluster refuses writes.",
+        "Keep the higher quota, or first delete keys, compact, and run `etcdpilot defrag --all`.",
+    ),
     # The state
     "REF-075": Explanation(
         "A newer etcdpilot has written the state",

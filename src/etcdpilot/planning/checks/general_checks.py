@@ -43,6 +43,7 @@ from etcdpilot.planning.checks.proof import (
     quorum_refusals,
     stopped_majority_refusals,
 )
+from etcdpilot.planning.checks.quota_checks import lower_quota_refusals
 from etcdpilot.planning.checks.scattered import separate_cluster_refusals
 from etcdpilot.planning.checks.stopped import stopped_refusals, stopped_warnings
 from etcdpilot.planning.checks.stops import (
@@ -71,6 +72,7 @@ CheckName = Literal[
     "nodes",
     "stopped majority",
     "alarms",
+    "quota",
     "expiry",
     "clocks",
     "disk space",
@@ -118,6 +120,7 @@ CHECKS = (
     ),
     GeneralCheck("stopped majority", Trait.MAY_COST_QUORUM, stopped_majority_refusals),
     GeneralCheck("alarms", Trait.BLOCKED_BY_ALARM, alarm_refusals),
+    GeneralCheck("quota", Trait.BLOCKED_BY_ALARM, lower_quota_refusals),
     GeneralCheck("expiry", Trait.MEETS_PEERS_AGAIN, expiry_refusals),
     GeneralCheck("clocks", EVERY_PLAN, late_clock_refusals),
     GeneralCheck("disk space", Trait.RESTARTS, full_disk_refusals),

@@ -1,0 +1,59 @@
+"""Refuses a lower quota that the database has outgrown."""
+
+from collections.abc import Iterator, Sequence
+
+from etcdpilot.model.advice import THEN_AGAIN, Command, Remedy
+from etcdpilot.model.etcd.space import DEFAULT_QUOTA, QUOTA_OPTION, is_full, quota_in
+from etcdpilot.model.plans.plans import PlanningInput, Refusal
+from etcdpilot.model.reports.database_room import quota_edits
+from etcdpilot.model.sentences import listed
+from etcdpilot.model.spec.cluster_spec import MemberSpec
+from etcdpilot.model.steps.member_steps import AddLearner
+from etcdpilot.model.steps.steps import RestartMember, Step
+from etcdpilot.model.units import size
+from etcdpilot.rendering.process_options import options_in_force
+
+
+def lower_quota_refusals(inputs: PlanningInput, steps: Sequence[Step]) -> Iterator[Refusal]:
+    """Refuse to start a member with a quota that is full at once, beside members that serve.
+
+    One such member raises NOSPACE, and the whole cluster refuses writes. It is enough to delete
+    the option from the cluster file, or to revert a quota that somebody has raised by hand.
+    """
+    wanted, statuses = inputs.wanted, inputs.observed.etcd.answers.values()
+    if not wanted.has_hosts or wanted.abilities.follows_manager:
+        return
+    needed = max((status.db_size for status in statuses), default=0)
+    starting = {step.member for step in steps if isinstance(step, RestartMember | AddLearner)}
+    quotas = {each.name: quota_of(each) for each in wanted.members if each.name in starting}
+    tight = {name: quota for name, quota in quotas.items() if is_full(needed, quota)}
+    if not tight or any(quota <= min(tight.values()) for quota in running_quotas(inputs)):
+        return
+    yield Refusal(
+        f"The database does not fit into the new quota of {listed(tuple(tight))}.",
+        f"It has {size(needed)}, and the quota would be {size(min(tight.values()))}. "
+        "The cluster would refuse all writes (NOSPACE).",
+        Remedy(
+            "Keep a quota with room for the data.",
+            *quota_edits(needed, wanted),
+            THEN_AGAIN,
+            "For a lower quota, make the database smaller first. To see what takes the space:",
+            Command("kv ls --sizes"),
+        ),
+        "REF-068",
+    )
+
+
+def quota_of(member: MemberSpec) -> int:
+    """Return the quota with which a member starts, or 0 if the user's own file may set it."""
+    if member.quota or member.service.users_env_file:
+        return member.quota
+    return DEFAULT_QUOTA
+
+
+def running_quotas(inputs: PlanningInput) -> Iterator[int]:
+    """Yield the quota of each member that runs, unless a negative value has switched it off."""
+    for host in inputs.observed.reachable.values():
+        options = options_in_force(host)
+        if host.runs and not options.get(QUOTA_OPTION, "").startswith("-"):
+            yield quota_in(options)
