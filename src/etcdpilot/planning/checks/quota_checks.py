@@ -2,7 +2,7 @@
 
 from collections.abc import Iterator, Sequence
 
-from etcdpilot.model.advice import THEN_AGAIN, Command, Remedy
+from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.etcd.space import DEFAULT_QUOTA, QUOTA_OPTION, is_full, quota_in
 from etcdpilot.model.plans.plans import PlanningInput, Refusal
 from etcdpilot.model.reports.database_room import quota_edits
@@ -36,7 +36,7 @@ def lower_quota_refusals(inputs: PlanningInput, steps: Sequence[Step]) -> Iterat
         Remedy(
             "Keep a quota with room for the data.",
             *quota_edits(needed, wanted),
-            THEN_AGAIN,
+            Command("apply", resumes=True),
             "For a lower quota, make the database smaller first. To see what takes the space:",
             Command("kv ls --sizes"),
         ),
