@@ -81,7 +81,7 @@ async def without_the_history(user: User, finding: Finding) -> None:
     (recover,) = runnable(finding)
     asked = await user.agrees_to(recover[1:])
     assert "--keep-history 0" in asked.err
-    await succeeds(user, [*recover, "--keep-revisions", "0"])
+    await succeeds(user, [*recover, "--keep-history", "0"])
 
 
 CURES: dict[str, Cure] = {
