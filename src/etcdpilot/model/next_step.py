@@ -15,6 +15,7 @@ from etcdpilot.model.advice import (
     Advice,
     AdvisedEdit,
     Command,
+    Part,
     Placeholder,
     Remedy,
     Word,
@@ -453,10 +454,17 @@ def covers(step: NextStep | None, finding: Finding) -> bool:
 def notes_in(advice: Advice) -> Remedy:
     """Return the sentences of this advice that stand alone, such as "Do not start it."
 
-    Commands, the lines that lead to them and the wording of edits are dropped.
+    Commands, the lines that lead to them and the wording of edits are dropped. A line that leads
+    to an indented list stays with it.
     """
     remedy = Remedy(advice)
     of_edits = Remedy(*(each.wording for each in remedy.edits)).lines()
-    prose = (line for line in remedy.lines() if line not in of_edits and not Remedy(line).commands)
-    notes = (line for line in prose if line and not str(line[-1]).endswith(":"))
+    notes: list[tuple[Part, ...]] = []
+    precedes_list = False
+    for line in reversed(remedy.lines()):
+        is_prose = bool(line) and line not in of_edits and not Remedy(line).commands
+        is_note = is_prose and (precedes_list or not str(line[-1]).endswith(":"))
+        if is_note:
+            notes.insert(0, line)
+        precedes_list = is_note and str(line[0]).startswith(" ")
     return Remedy(*notes, edits=remedy.edits)

@@ -15,6 +15,7 @@ from etcdpilot.model.next_step import (
     Repair,
     Topic,
     ending_with_repair,
+    notes_in,
 )
 from etcdpilot.model.reports.diagnosis import Diagnosis
 from etcdpilot.model.spec.managers import Kubeadm, Manager
@@ -80,3 +81,9 @@ def test_repair_is_said_to_replace_only_the_commands_that_it_would_run():
     assert "replaces the commands above" in str(ending_with_repair(step.remedy, step))
     saving_first = Remedy(Command("backup save"), step.remedy)
     assert "replaces" not in str(ending_with_repair(saving_first, step))
+
+
+def test_a_note_keeps_its_list_but_no_line_that_leads_to_a_command():
+    keys = "Add --decrypt-with FILE, with the key of one of these:\n    age1a\n    age1b"
+    advice = Remedy("On the host:", "Stop it:", Command("down"), keys, "Or:", "Do not start it.")
+    assert notes_in(advice) == f"{keys}\nDo not start it."
