@@ -23,7 +23,8 @@ EXTRAS = "kubernetes,notify,s3,web"
 GLIBC = 28  # the minor version of RHEL 8 and Debian 10
 OF_GLIBC = re.compile(r"(ld-linux-.*|lib(c|dl|m|pthread|resolv|rt|util))\.so\.\d+")
 # Python, and the libraries that are packed with it. PyInstaller needs a shared libpython, which
-# conda-forge has only up to 3.14. So the executable runs the wheel with that release.
+# conda-forge has only up to 3.14. So the executable runs the wheel with that release, and ruff and
+# mypy check the source against it.
 PYTHON = (
     "python=3.14.8 libpython=3.14.8 pip=26.2.1 openssl=3.6.5 libstdcxx=16.2.0 libgcc=16.2.0 bzip2=1.0.8 "
     "libexpat=2.8.5 libffi=3.7.0 liblzma=5.8.3 libsqlite=3.54.1 libuuid=2.42.4 libzlib=1.3.2 "

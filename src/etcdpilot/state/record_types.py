@@ -3,11 +3,14 @@
 import json
 import re
 from collections.abc import Callable
-from typing import Any, NamedTuple, TypeForm, cast
+from typing import TYPE_CHECKING, Any, NamedTuple, cast
 
 from etcdpilot.model.errors import SpecError
 from etcdpilot.model.json_values import from_json, to_json
 from etcdpilot.state.store import RecordPlaces
+
+if TYPE_CHECKING:
+    from typing_extensions import TypeForm  # the Python of the executable lacks it
 
 # Makes the error for a damaged record, from its name and the cause. None: it counts as missing.
 IfDamaged = Callable[[RecordPlaces, str, str], SpecError] | None
