@@ -266,6 +266,8 @@ def test_a_large_backup_counts_as_hashed_only_while_it_is_unchanged(cluster: Fol
         content.write(b"x")
     assert can_be_restored(cluster) == "not-checked"
     assert "BAK-011" in cluster.run("doctor", "--deep").out
+    assert can_be_restored(cluster) == "not-checked"  # `doctor` only looks, and records no damage
+    cluster.run("backup", "verify", "latest", code=None)
     assert can_be_restored(cluster) == "no"
 
 

@@ -68,9 +68,7 @@ async def test_the_password_of_root_is_changed_in_its_file(cluster):
     cluster.run("apply", "--yes")
     await assert_root_has_its_password(cluster)
 
-    cluster.run("restore", "latest", "--yes")  # with the first password
-    assert "password of root" in cluster.run("doctor", code=None).out
-    cluster.run("apply", "--yes")
+    cluster.run("restore", "latest", "--yes")  # the backup has the first password
     await assert_root_has_its_password(cluster)
 
 
