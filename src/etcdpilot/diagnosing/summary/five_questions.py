@@ -246,6 +246,8 @@ def backups_answer(evidence: ClusterEvidence, findings: Sequence[Finding]) -> He
     if newest is None or backups.age is None:
         if backups.on_members:
             return HealthAnswer.not_checked("the members' own snapshots were not read")
+        if backups.damage and backups.wanted_every is None:
+            return no("a backup is damaged, and no sound one is known here", DAMAGED_BACKUP)
         if backups.wanted_every is None:
             return HealthAnswer.not_checked("etcdpilot has taken no backup, and knows of no other")
         return no("no verified backup is known here", NO_RECENT_BACKUP)
