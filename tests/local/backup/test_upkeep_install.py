@@ -184,7 +184,7 @@ def finishes_after_kill(folder: Folder, write: int) -> bool:
 @only_long
 @pytest.mark.timeout(3600)
 def test_the_same_command_finishes_after_a_kill_at_any_write(tmp_path: Path) -> None:
-    for write in range(1, 60):
+    for write in range(1, 121):
         (tmp_path / str(write)).mkdir()
         folder = Folder.at(tmp_path / str(write))
         try:
@@ -193,7 +193,7 @@ def test_the_same_command_finishes_after_a_kill_at_any_write(tmp_path: Path) -> 
             folder.destroy()
         if not was_killed:
             break
-    assert 10 < write < 59
+    assert 10 < write < 120
 
 
 @needs_s3
