@@ -1,6 +1,6 @@
 """Refuses a lower quota that the database has outgrown."""
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.etcd.space import DEFAULT_QUOTA, QUOTA_OPTION, is_full, quota_in
@@ -8,8 +8,8 @@ from etcdpilot.model.plans.plans import PlanningInput, Refusal
 from etcdpilot.model.reports.database_room import quota_edits
 from etcdpilot.model.sentences import listed
 from etcdpilot.model.spec.cluster_spec import MemberSpec
-from etcdpilot.model.steps.member_steps import AddLearner
-from etcdpilot.model.steps.steps import RestartMember, Step
+from etcdpilot.model.steps.step_facts import DataEffect, Trait
+from etcdpilot.model.steps.steps import Step
 from etcdpilot.model.units import size
 from etcdpilot.rendering.process_options import options_in_force
 
@@ -24,7 +24,7 @@ def lower_quota_refusals(inputs: PlanningInput, steps: Sequence[Step]) -> Iterat
     if not wanted.has_hosts or wanted.abilities.follows_manager:
         return
     needed = max((status.db_size for status in statuses), default=0)
-    starting = {step.member for step in steps if isinstance(step, RestartMember | AddLearner)}
+    starting = {name for step in steps for name in restarted_or_added(step)}
     quotas = {each.name: quota_of(each) for each in wanted.members if each.name in starting}
     tight = {name: quota for name, quota in quotas.items() if is_full(needed, quota)}
     if not tight or any(quota <= min(tight.values()) for quota in running_quotas(inputs)):
@@ -42,6 +42,11 @@ def lower_quota_refusals(inputs: PlanningInput, steps: Sequence[Step]) -> Iterat
         ),
         "REF-068",
     )
+
+
+def restarted_or_added(step: Step) -> Iterable[str]:
+    """Name the members that get the cluster's present data and their wanted options."""
+    return step.hosts if Trait.RESTARTS in step.traits else step.effects.get(DataEffect.ADMITS, ())
 
 
 def quota_of(member: MemberSpec) -> int:
