@@ -27,6 +27,17 @@ def test_a_lower_quota_is_refused_and_the_advised_one_is_applied(begin, in_pods)
     assert quotas(user) == {str(1 << 20)}
 
 
+def test_the_option_cannot_be_deleted_if_the_data_exceeds_the_default(begin):
+    user = begin()
+    apply_quota(user, "8GiB")
+    for process in user.world.processes:
+        process.data.size = 3 << 30
+    with user.site.editing() as document:
+        del document["etcd"]["options"]
+    refused = user.type("apply")
+    assert refused.code == 3 and "the quota would be 2.0 GiB" in refused.text
+
+
 def test_a_new_member_gets_no_such_quota_of_its_own(begin):
     user = begin()
     with user.site.editing() as document:

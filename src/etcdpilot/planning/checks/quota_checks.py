@@ -7,11 +7,10 @@ from etcdpilot.model.etcd.space import DEFAULT_QUOTA, QUOTA_OPTION, is_full, quo
 from etcdpilot.model.plans.plans import PlanningInput, Refusal
 from etcdpilot.model.reports.database_room import quota_edits
 from etcdpilot.model.sentences import listed
-from etcdpilot.model.spec.cluster_spec import MemberSpec
 from etcdpilot.model.steps.step_facts import DataEffect, Trait
 from etcdpilot.model.steps.steps import Step
 from etcdpilot.model.units import size
-from etcdpilot.rendering.process_options import options_in_force
+from etcdpilot.platforms.platform_registry import platform_of
 
 
 def lower_quota_refusals(inputs: PlanningInput, steps: Sequence[Step]) -> Iterator[Refusal]:
@@ -25,7 +24,7 @@ def lower_quota_refusals(inputs: PlanningInput, steps: Sequence[Step]) -> Iterat
         return
     needed = max((status.db_size for status in statuses), default=0)
     starting = {name for step in steps for name in restarted_or_added(step)}
-    quotas = {each.name: quota_of(each) for each in wanted.members if each.name in starting}
+    quotas = {x.name: x.quota or DEFAULT_QUOTA for x in wanted.members if x.name in starting}
     tight = {name: quota for name, quota in quotas.items() if is_full(needed, quota)}
     if not tight or any(quota <= min(tight.values()) for quota in running_quotas(inputs)):
         return
@@ -49,16 +48,13 @@ def restarted_or_added(step: Step) -> Iterable[str]:
     return step.hosts if Trait.RESTARTS in step.traits else step.effects.get(DataEffect.ADMITS, ())
 
 
-def quota_of(member: MemberSpec) -> int:
-    """Return the quota with which a member starts, or 0 if the user's own file may set it."""
-    if member.quota or member.service.users_env_file:
-        return member.quota
-    return DEFAULT_QUOTA
-
-
 def running_quotas(inputs: PlanningInput) -> Iterator[int]:
-    """Yield the quota of each member that runs, unless a negative value has switched it off."""
-    for host in inputs.observed.reachable.values():
-        options = options_in_force(host)
+    """Yield the quota of each member that runs, unless a negative value has switched it off.
+
+    One from the user's own environment file stays as it is, so it counts as the default.
+    """
+    platform = platform_of(inputs.wanted)
+    for member, host in inputs.observed.with_hosts(inputs.wanted.machines):
+        options = platform.comparable_options(member, host, dict(member.options))
         if host.runs and not options.get(QUOTA_OPTION, "").startswith("-"):
             yield quota_in(options)
