@@ -2,6 +2,7 @@
 
 import pytest
 
+from lab.generators.simulate.actions import fault
 from lab.generators.simulate.editing import edit_as_advised
 from lab.generators.simulate.variants import HOSTS
 from tests.simulation.story_steps import apply_quota, must
@@ -21,6 +22,7 @@ def test_a_lower_quota_is_refused_and_the_advised_one_is_applied(begin, in_pods)
         document["etcd"]["options"] = {QUOTA: 2000}
     refused = user.type("apply")
     assert refused.code == 3 and "does not fit" in refused.text and quotas(user) == before
+    must(user, "kv ls --sizes")
     must(user, "restart")
     assert edit_as_advised(user, [refused]), refused.text
     must(user, "apply")
@@ -36,6 +38,15 @@ def test_the_option_cannot_be_deleted_if_the_data_exceeds_the_default(begin):
         del document["etcd"]["options"]
     refused = user.type("apply")
     assert refused.code == 3 and "the quota would be 2.0 GiB" in refused.text
+
+
+def test_a_stopped_member_does_not_start_with_it(begin):
+    user = begin(members=1)
+    fault(user, "stop", 0)
+    with user.site.editing() as document:
+        document["etcd"]["options"] = {QUOTA: 2000}
+    assert "does not fit" in must(user, "apply", code=3)
+    assert quotas(user) == {None}
 
 
 def test_a_new_member_gets_no_such_quota_of_its_own(begin):

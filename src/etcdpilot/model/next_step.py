@@ -12,6 +12,7 @@ from msgspec import Struct
 
 from etcdpilot.model.advice import (
     REPAIR_ON_HOSTS,
+    THEN_AGAIN,
     Advice,
     AdvisedEdit,
     Command,
@@ -454,15 +455,15 @@ def covers(step: NextStep | None, finding: Finding) -> bool:
 def notes_in(advice: Advice) -> Remedy:
     """Return the sentences of this advice that stand alone, such as "Do not start it."
 
-    Commands, the lines that lead to them and the wording of edits are dropped. A line that leads
-    to an indented list stays with it.
+    Commands, the lines that lead to them or follow them, and the wording of edits are dropped. A
+    line that leads to an indented list stays with it.
     """
     remedy = Remedy(advice)
-    of_edits = Remedy(*(each.wording for each in remedy.edits)).lines()
+    of_steps = Remedy(*(each.wording for each in remedy.edits), THEN_AGAIN).lines()
     notes: list[tuple[Part, ...]] = []
     precedes_list = False
     for line in reversed(remedy.lines()):
-        is_prose = bool(line) and line not in of_edits and not Remedy(line).commands
+        is_prose = bool(line) and line not in of_steps and not Remedy(line).commands
         is_note = is_prose and (precedes_list or not str(line[-1]).endswith(":"))
         if is_note:
             notes.insert(0, line)

@@ -3,7 +3,7 @@
 from unittest.mock import Mock
 
 from etcdpilot.console.findings.status_output import next_step_text, notes_text
-from etcdpilot.model.advice import Command, Remedy
+from etcdpilot.model.advice import THEN_AGAIN, Command, Remedy
 from etcdpilot.model.edits import EditTarget, FileEdit, ServiceEdit
 from etcdpilot.model.errors import ClusterFailed
 from etcdpilot.model.facts import EXPIRED_CA, Fix
@@ -85,5 +85,7 @@ def test_repair_is_said_to_replace_only_the_commands_that_it_would_run():
 
 def test_a_note_keeps_its_list_but_no_line_that_leads_to_a_command():
     keys = "Add --decrypt-with FILE, with the key of one of these:\n    age1a\n    age1b"
-    advice = Remedy("On the host:", "Stop it:", Command("down"), keys, "Or:", "Do not start it.")
+    advice = Remedy(
+        "On the host:", "Stop it:", Command("down"), THEN_AGAIN, keys, "Or:", "Do not start it."
+    )
     assert notes_in(advice) == f"{keys}\nDo not start it."
