@@ -101,6 +101,10 @@ class Platform(ABC):
         """Those of the running member that etcdpilot is responsible for."""
         return options_in_force(host)
 
+    def options_of_the_user(self, member: MemberSpec, host: HostObservation) -> dict[str, str]:
+        """Return the options that its next start reads from a file that is not ours."""
+        return {}
+
     def has_reached_etcd(self, host: HostObservation) -> bool:
         """False while the process of a member still prepares the start of etcd."""
         return True

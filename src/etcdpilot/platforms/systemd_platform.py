@@ -108,6 +108,10 @@ class SystemdServices(SystemdHosts):
         own = {*wanted, *flag_options(host.process.arguments)}
         return {option: value for option, value in running.items() if option in own}
 
+    def options_of_the_user(self, member: MemberSpec, host: HostObservation) -> dict[str, str]:
+        theirs = host.file(member.service.users_env_file)
+        return environment_options(file_variables(theirs.text)) if theirs else {}
+
     def outdated_binary(self, host: HostObservation) -> str:
         places = tuple(f"/{each}/etcd-{self.wanted.version}/etcd" for each in LIBRARIES)
         if not executable_of(host).endswith(places):
