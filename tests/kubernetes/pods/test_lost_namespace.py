@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import re
+import shlex
 
 import pytest
 
@@ -67,6 +68,9 @@ def test_the_spec_or_one_command_brings_back_all_writes_and_the_cas(namespace, t
         secret = {"apiVersion": "v1", "kind": "Secret", "metadata": {"name": "recovery"}}
         namespace.apply(secret | {"stringData": {"key": key}})
         demo.change(start={"from": "latest", "secret": "recovery"})
+        demo.wait("the choice", lambda: "shows no backups" in demo.status.get("nextStep", ""))
+        of_recording, _ = re.findall("kubectl (patch .*)", demo.status["nextStep"])
+        namespace.kubectl(*shlex.split(of_recording))
         demo.wait("the restore", lambda: demo.parts("pvc"))
         namespace.kubectl("delete", "pods", "-l", OPERATOR, "--grace-period=1")
         wait_until_restored(demo)

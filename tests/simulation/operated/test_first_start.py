@@ -1,9 +1,11 @@
 """A resource that is created again never starts empty beside the data of its name."""
 
+import base64
 import copy
 
 import pytest
 
+from etcdpilot.state.sealed_copy import new_key
 from lab.generators.simulate.operated.installation import KEY, Owner
 from lab.generators.simulate.operated.sequences import follow_next_steps, happen, settle
 from lab.generators.simulate.world.kubernetes.objects import NAMESPACE, merged
@@ -118,6 +120,32 @@ def test_volumes_that_are_older_than_a_backup_are_not_taken(owner, monkeypatch):
 
     assert phase_after_round(owner) == "NotStarted"
     assert '"from":"latest"' in owner.status["nextStep"]
+
+
+def test_the_next_step_starts_from_the_second_store_if_the_first_is_empty(owner, monkeypatch):
+    key, public = new_key()
+    owner.edit({"backup": {"encrypt-to": [public], "local-key": False, "recovery-key": public}})
+    settle(owner)
+    put(owner, "/late")
+    happen(owner, "backup")
+    owner.round()
+    objects = owner.world.kubernetes.objects
+    login, signer = objects.get("Secret", "login"), owner.status["signer"]
+    second = {"store": "s3://bucket", "secret": "login"}
+    backup = owner.intended["backup"] | {"store": "s3://new", "copy": second, "signed-by": [signer]}
+    start = {"from": "latest", "secret": "recovery"}
+    owner = created_again(owner, monkeypatch, backup=backup, start=start)
+    set_aside(owner)
+    objects.create(login)
+    data = {"key": base64.b64encode(key.encode()).decode()}
+    objects.create(login | {"metadata": {"name": "recovery", "namespace": NAMESPACE}, "data": data})
+
+    assert phase_after_round(owner) == "NotStarted"
+    assert "may have newer data and CAs, but shows no backups" in owner.status["nextStep"]
+    follow_next_steps(owner)
+
+    assert b"/late" in owner.world.leader.store.keys
+    assert not owner.status["startedWithNewCAs"]
 
 
 def test_a_start_that_was_left_in_the_spec_gives_up_no_volume(owner, monkeypatch):

@@ -47,7 +47,7 @@ def operated_site(workplace=None):
     with open_site(workplace) as site, pytest.MonkeyPatch.context() as patch:
         site.stage.kube = OperatorKube(site.stage)
         patch.setattr(api_factory, "open_api", lambda *_, **__: site.stage.kube)
-        patch.setattr(store_urls, "_object_store", lambda *_, **__: bucket_of(site))
+        patch.setattr(store_urls, "_object_store", lambda url, *_: bucket_of(site, url))
         patch.setattr(rounds, "confine", lambda *_, **__: None)
         patch.setattr(rounds, "signal", SimpleNamespace(alarm=lambda _: None))
         patch.setattr(RunRecord, "note", lambda _, event: show_step(site.world.controller, event))
@@ -64,10 +64,18 @@ def show_step(controller, event):
         controller.record("step", event)
 
 
-def bucket_of(site):
+def bucket_of(site, url):
     if site.world.kubernetes.is_store_down:
-        raise StoreFailed("s3://bucket", "s3://bucket does not answer.")
-    return DirectoryStore(site.home / "bucket")
+        raise StoreFailed(url, f"{url} does not answer.")
+    return Bucket(site.home / url.removeprefix("s3://"))
+
+
+class Bucket(DirectoryStore):
+    """A directory with the URL of an object store."""
+
+    @property
+    def url(self):
+        return f"s3://{self.root.name}"
 
 
 class RoundProcess(Command):

@@ -2,9 +2,11 @@
 
 from collections.abc import Sequence
 from contextlib import AsyncExitStack
+from functools import partial
 from typing import Any
 
 from etcdpilot.backups.keyring import KEY_FILES
+from etcdpilot.backups.verification import UnclearLatest
 from etcdpilot.drivers.pod_claims import Claim
 from etcdpilot.features.operator.approval import approval_in
 from etcdpilot.features.operator.conditions import StatusProblem, approval_needed
@@ -80,7 +82,16 @@ async def settle_first_start(
         await require_known_signer(report.name, survey, source)
         report.write({"startedFrom": source})
         words = " ".join(await survey.newest(STORE_SECONDS)) if source == "latest" else source
-        await restore_first(report, cluster, start, words)
+        try:
+            await restore_first(report, cluster, start, words)
+        except UnclearLatest as error:
+            error.advice = error.advice.replacing(partial(as_start, report.name))
+            raise
+
+
+def as_start(name: ResourceName, restore: Command) -> Command:
+    """Return the edit that starts from the same data. A request would lack `start.secret`."""
+    return name.patch({"start": {"from": " ".join(map(str, restore.arguments))}})
 
 
 async def chosen_volume(

@@ -177,18 +177,25 @@ def unreadable_store(chains: Chains, stored: StoredBackups, revision: int) -> st
     noted = [(chains.noted.store, chains.noted.revision)] if chains.noted else []
     if state and state.read(KNOWN_STORES) and (backup := state.read(LAST_BACKUP)):
         noted.append((backup.where, backup.revision))
-    unmounted = {
-        store.url: "Is it mounted?" if isinstance(store, DirectoryStore) else "It has no backups."
+    problems = {
+        store.url: f"shows no backups. {question_about(store)}"
         for store, alone in stored.by_store.items()
         if not alone.files and not is_in_state(store, state)
     }
-    for url, why in (unmounted | StorePair.of(chains.store).failures).items():
+    for url, why in StorePair.of(chains.store).failures.items():
+        problems[url] = f"cannot be read. {why}"
+    for url, problem in problems.items():
         if not any(where for where, _ in noted):  # as after the loss of a site
-            return f"{url} may have newer data and CAs, but cannot be read. {why}"
+            return f"{url} may have newer data and CAs, but {problem}"
         newer = [end for where, end in noted if where.startswith(url) and end > revision]
         if newer:
-            return f"{url} has newer data, up to revision {max(newer)}, but cannot be read. {why}"
+            return f"{url} has newer data, up to revision {max(newer)}, but {problem}"
     return ""
+
+
+def question_about(store: SnapshotStore) -> str:
+    """Ask for the likely reason why a store is empty."""
+    return "Is it mounted?" if isinstance(store, DirectoryStore) else "Is its URL right?"
 
 
 def is_in_state(store: SnapshotStore, state: StateFolder | None) -> bool:
