@@ -28,6 +28,10 @@ def demo(kubernetes, tmp_path_factory) -> Iterator[Operated]:
         yield cluster
 
 
+def kind_and_name(document: dict) -> tuple[str, str]:
+    return document["kind"], document["metadata"]["name"]
+
+
 def sync(demo: Operated) -> None:
     """What Argo CD does each time: it renders the chart again, applies everything by force, and
     prunes what carries the label of its application but is not in Git. It calls the application out
@@ -44,7 +48,9 @@ def sync(demo: Operated) -> None:
     how = ("--server-side", "--force-conflicts", "--field-manager=argocd-controller", "-f", "-")
     namespace.kubectl("apply", *how, stdin=text)
     kinds = "statefulsets,pods,pvc,secrets,configmaps,services,pdb,leases"
-    namespace.kubectl("delete", kinds, "-l", f"{label}={demo.name}", "--wait=false")
+    labelled = json.loads(namespace.kubectl("get", kinds, "-l", f"{label}={demo.name}", "-ojson"))
+    for kind, name in set(map(kind_and_name, labelled["items"])) - set(map(kind_and_name, in_git)):
+        namespace.kubectl("delete", kind, name, "--wait=false")
     assert namespace.kubectl("diff", *how, stdin=text) == ""
 
 
