@@ -343,6 +343,8 @@ def store(text: str) -> str:
     if "://" in text and any(each.isspace() for each in no_secret(text)):
         raise ValueError(f"{shown(text)} has a space; choose a name without one")
     rule = "write /path, s3://bucket/prefix, gs://bucket/prefix or az://container/prefix; credentials are not allowed here"
+    if text.startswith("file:///"):
+        rule = "each name in the path begins with a letter or digit of ASCII, and may also have . _ @ + -"
     return matched(STORE, no_secret(text), "a store", rule)
 
 

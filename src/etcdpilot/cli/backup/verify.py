@@ -85,7 +85,7 @@ def verify(
         click.echo(shown(Remedy(MISSING_STORE_ADVICE, filling)), err=True)
     elif any(each.needs_repair for each in copies):
         settings = finder.where.chosen.wanted.backup
-        is_known = settings and finder.where.store.url in (x.store for x in settings.stores)
+        is_known = settings and finder.where.store.url in (x.url for x in settings.stores)
         click.echo(shown(repair_advice(None if is_known else url, *key_options())), err=True)
     sys.exit(0 if copies and all(each.passes for each in copies) else 1)
 

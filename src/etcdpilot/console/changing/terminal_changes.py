@@ -20,6 +20,7 @@ from etcdpilot.console.selecting.invocation import Format, Invocation, wants_det
 from etcdpilot.console.shown_advice import say, shown
 from etcdpilot.model.advice import Remedy
 from etcdpilot.model.plans.plans import Plan
+from etcdpilot.model.spec.backup_settings import path_or_url
 from etcdpilot.model.steps.steps import SaveSnapshot
 from etcdpilot.workflows.context.cluster import Cluster
 from etcdpilot.workflows.context.dry_run import DryRunEnded
@@ -78,7 +79,7 @@ def maintain(
         click.echo(status_output.summary(outcome.status))
         newest = outcome.status.backups.newest if outcome.status.backups else None
         if newest and any(isinstance(each.step, SaveSnapshot) for each in outcome.last.steps):
-            click.echo(f"  backup: {newest.where.removeprefix('file://')}")
+            click.echo(f"  backup: {path_or_url(newest.where)}")
 
 
 def format_for(call: Invocation) -> Format:

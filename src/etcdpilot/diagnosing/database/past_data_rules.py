@@ -29,6 +29,7 @@ from etcdpilot.model.reports.evidence import ClusterEvidence
 from etcdpilot.model.reports.health_answers import HealthAnswer, against
 from etcdpilot.model.reports.past_data_signs import DataStart, Descent, PastData
 from etcdpilot.model.sentences import listed
+from etcdpilot.model.spec.backup_settings import path_or_url
 from etcdpilot.model.state.installed import InstalledMember
 from etcdpilot.model.state.member_state import majority
 from etcdpilot.model.units import time_text
@@ -100,8 +101,7 @@ def behind_its_backup(past: PastData, evidence: ClusterEvidence) -> Iterator[Fin
     else:
         what += f" It has reached revision {backup.revision} again, with other writes."
     why = "The disks of its members may have been reset to a snapshot, or emptied."
-    name = backup.name if past.has_file and "://" in backup.where else backup.where
-    name = name.removeprefix("file://")
+    name = backup.name if past.has_file and "://" in backup.where else path_or_url(backup.where)
     way_back = Remedy(GO_BACK, Command("restore {}", name))
     if not evidence.managed:
         way_back = Remedy("To get them back, restore that backup on all members.")

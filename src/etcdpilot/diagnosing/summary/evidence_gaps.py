@@ -97,7 +97,7 @@ def reading_command(backup: LastBackup, wanted: ClusterSpec | None) -> Command:
     if not is_in_store:
         return Command("doctor --deep")
     listed_stores = wanted.backup.stores if wanted and wanted.backup else ()
-    is_listed = any(each.store.startswith(store) for each in listed_stores)
+    is_listed = any(each.url == store for each in listed_stores)
     return Command("backup verify latest").option("--store", None if is_listed else store)
 
 

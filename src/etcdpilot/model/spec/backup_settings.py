@@ -6,6 +6,7 @@ import re
 import zlib
 from datetime import timedelta
 from typing import TYPE_CHECKING
+from urllib.parse import quote, unquote
 
 from msgspec import Struct
 
@@ -79,6 +80,16 @@ class StoreSpec(Struct, frozen=True):
     @property
     def is_remote(self) -> bool:
         return "://" in self.store and not self.store.startswith("file://")
+
+    @property
+    def url(self) -> str:
+        """Return the URL as the opened store and all records spell it, without opening that."""
+        return (self.store if self.is_remote else quote(self.store, safe="/:")).rstrip("/")
+
+
+def path_or_url(url: str) -> str:
+    """Return the path that a `file://` URL stands for, and any other text as it is."""
+    return unquote(url.removeprefix("file://")) if url.startswith("file://") else url
 
 
 class BackupSpec(Struct, frozen=True):

@@ -71,8 +71,8 @@ LOOKUP_SECONDS = 10.0
 
 def is_first_store(store: SnapshotStore, wanted: ClusterSpec, root: Path) -> bool:
     """Without opening that, whose credentials may be missing here."""
-    named = wanted.backup.store if wanted.backup else ""
-    return store.url == (named or (root / LOCAL_STORE).absolute().as_uri()).rstrip("/")
+    named = wanted.backup.stores[0].url if wanted.backup else ""
+    return store.url == (named or (root / LOCAL_STORE).absolute().as_uri())
 
 
 async def completed(

@@ -234,7 +234,7 @@ def unlisted_stores(wanted: ClusterSpec, stored: StoredBackups) -> set[str]:
     """Return the URLs of the stores that the cluster file names, and that `stored` leaves out."""
     if not wanted.backup:
         return set()
-    named = {entry.store.rstrip("/") for entry in wanted.backup.stores}
+    named = {entry.url for entry in wanted.backup.stores}
     listed = {store.url for store in stored.by_store}
     return named - listed - {""}
 

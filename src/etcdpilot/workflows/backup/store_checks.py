@@ -224,7 +224,7 @@ class StoreCheck:
         if is_complete:
             urls = {each.url for each in stored.by_store}
             known = self.wanted.backup.stores if self.wanted.backup else ()
-            unread = tuple(f"{x.store}/" for x in known if x.store.rstrip("/") not in urls)
+            unread = tuple(f"{x.url}/" for x in known if x.url not in urls)
             findings = {x: "" for x in state.read(DAMAGED_COPIES) if not x.startswith(unread)}
         findings |= {x.where: x.verdict.faults[0].what if x.needs_repair else "" for x in copies}
         note_damage(state, findings)

@@ -32,7 +32,7 @@ def store_of(wanted: ClusterSpec, root: Path, url: str | None = None) -> Snapsho
     try:
         return StorePair((first, open_with_login(copy, wanted, root))).as_store()
     except EtcdpilotError as error:
-        return StorePair((first,), failures={copy.store: error.summary}).as_store()
+        return StorePair((first,), failures={copy.url: error.summary}).as_store()
 
 
 def single_store(wanted: ClusterSpec, root: Path, url: str | None = None) -> SnapshotStore:
@@ -54,8 +54,8 @@ def open_with_login(store: StoreSpec, wanted: ClusterSpec, root: Path) -> Snapsh
 
         options |= store_login(wanted.pods, secret, root)
     opened = open_store(store.store or str(root / LOCAL_STORE), options, keyring_of(wanted, root))
-    named = {each.store.rstrip("/") for each in wanted.backup.stores} if wanted.backup else set()
-    is_named = bool(store.store) and not named.isdisjoint((opened.url, store.store.rstrip("/")))
+    named = {each.url for each in wanted.backup.stores} if wanted.backup else set()
+    is_named = opened.url in named
     opened.guard = ClusterStoreGuard(wanted.name, StateFolder(root), is_named)
     return opened
 

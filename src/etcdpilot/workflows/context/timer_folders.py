@@ -2,7 +2,7 @@
 
 from pathlib import Path
 
-from etcdpilot.model.spec.backup_settings import StoreSpec
+from etcdpilot.model.spec.backup_settings import StoreSpec, path_or_url
 from etcdpilot.model.spec.cluster_spec import ClusterSpec
 from etcdpilot.state.directory import StateFolder
 from etcdpilot.state.issued_certificates import issued_clients
@@ -18,7 +18,7 @@ def store_folders(wanted: ClusterSpec, root: Path) -> list[str]:
     local = (each for each in stores if not each.is_remote)
     urls = [open_with_login(each, wanted, root.absolute()).url for each in local]
     urls += [wanted.state.place.store] if wanted.state else []
-    return [url.removeprefix("file://") for url in urls if url.startswith("file://")]
+    return [path_or_url(url) for url in urls if url.startswith("file://")]
 
 
 def client_folders(root: Path) -> list[str]:

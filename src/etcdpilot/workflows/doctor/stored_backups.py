@@ -19,7 +19,6 @@ from contextlib import suppress
 from copy import replace
 from pathlib import Path
 from typing import TYPE_CHECKING
-from urllib.parse import unquote
 
 from etcdpilot.backups.catalogue import stem_of
 from etcdpilot.backups.store_interface import NotThere
@@ -39,7 +38,7 @@ from etcdpilot.model.etcd.space import MIB
 from etcdpilot.model.reports.evidence import ClusterEvidence
 from etcdpilot.model.reports.known_backups import Backups, HashCheck, HashResult
 from etcdpilot.model.reports.member_snapshots import Checksum, MemberSnapshots, SnapshotFolder
-from etcdpilot.model.spec.backup_settings import LastBackup
+from etcdpilot.model.spec.backup_settings import LastBackup, path_or_url
 from etcdpilot.model.units import size
 from etcdpilot.state.directory import StateFolder
 from etcdpilot.state.records import HASHED_BACKUP
@@ -122,15 +121,12 @@ async def checked_in_time(newest: LastBackup, context: ClusterContext, *, deep: 
 def find_backup(newest: LastBackup, context: ClusterContext) -> StoredBackup | None:
     """Return the copy that was noted. Only the cluster file says how to reach an object store."""
     where, wanted = newest.where, context.wanted
-    if where.startswith("file://"):
-        return BackupFile(Path(unquote(where.removeprefix("file://"))))
-    if where.startswith("/"):
-        return BackupFile(Path(where))
+    if where.startswith(("/", "file://")):
+        return BackupFile(Path(path_or_url(where)))
     for each in wanted.backup.stores if wanted.backup else ():
-        url = each.store.partition("?")[0].rstrip("/")
-        if where.startswith(f"{url}/{newest.name}"):
+        if where.startswith(f"{each.url}/{newest.name}"):
             store = single_store(wanted, context.state.root, each.store)
-            return stored_backup(store, where.removeprefix(f"{url}/"))
+            return stored_backup(store, where.removeprefix(f"{each.url}/"))
     return None
 
 
