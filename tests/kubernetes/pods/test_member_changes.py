@@ -9,7 +9,7 @@ import base64
 import json
 import posixpath
 from collections.abc import Iterator
-from datetime import datetime, timedelta
+from datetime import UTC, datetime, timedelta
 
 import pytest
 
@@ -116,13 +116,12 @@ def test_an_upgrade_to_a_missing_release_changes_nothing_and_one_to_3_6_works(
 def test_certificates_are_renewed_without_a_restart(cluster: PodCluster) -> None:
     uids = cluster.uids()
     cluster.laptop.edit(("{ca: 10y}", "{ca: 10y, leaf: 2y}"))
-    before = cluster.laptop.json_output("member", "list")
     with cluster.writer():
         cluster.run("pki", "renew", "--yes")
     assert cluster.uids() == uids
-    for old, new in zip(before, cluster.laptop.json_output("member", "list"), strict=True):
-        ends = [datetime.fromisoformat(each["certificate_expires"]) for each in (old, new)]
-        assert ends[1] - ends[0] > timedelta(days=364)
+    for member in cluster.laptop.json_output("member", "list"):
+        left = datetime.fromisoformat(member["certificate_expires"]) - datetime.now(UTC)
+        assert timedelta(days=729) < left < timedelta(days=731)
 
 
 def test_every_pod_refuses_a_revoked_client(cluster: PodCluster) -> None:
