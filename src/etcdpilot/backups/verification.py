@@ -276,7 +276,7 @@ async def _no_such_backup(name: str, store: SnapshotStore, cluster: str) -> Spec
 async def backup_named(word: str, store: SnapshotStore, cluster: str) -> tuple[str, StoredBackups]:
     """Return the whole name of a backup or of `latest`, and a judgement that includes it."""
     if word != "latest":
-        name = stem_of(word).removesuffix(".json")
+        name = stem_of(without_url(word, store)).removesuffix(".json")
         name = require_name(name if "/" in name else f"{cluster}/{name}")
         stored = await backups(store, cluster, name)
         if not stored.manifest(name) and name not in stored.damage:
@@ -291,6 +291,19 @@ async def backup_named(word: str, store: SnapshotStore, cluster: str) -> tuple[s
             remedy=Remedy("To create one:", Command("backup save")),
         )
     return stored.latest, stored
+
+
+def without_url(word: str, store: SnapshotStore) -> str:
+    """Return the name in the URL that `backup save` prints. Raise SpecError for another store."""
+    if "://" not in word:
+        return word
+    for each in StorePair.of(store).stores:
+        if word.startswith(f"{each.url}/"):
+            return word.removeprefix(f"{each.url}/")
+    raise SpecError(
+        f"{word} is not in the backup store {store.url}.",
+        remedy="Name its store with --store. That is the URL without its last two parts.",
+    )
 
 
 class UnclearLatest(NamedRefusal):

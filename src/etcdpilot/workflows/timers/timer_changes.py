@@ -2,6 +2,7 @@
 
 import hashlib
 import os
+import shlex
 from collections.abc import Callable
 from contextlib import suppress
 from copy import replace
@@ -145,10 +146,10 @@ async def install_timer(
 def dry_run_text(chosen: Cluster, job: Job, cron_line: str, exporter: str) -> str:
     if cron_line:
         return cron_line
-    lines = [f"Would install {job.unit}.timer ({job.schedule}): {' '.join(job.command)}"]
+    lines = [f"Would install {job.unit}.timer ({job.schedule}): {shlex.join(job.command)}"]
     services = [stream_job(chosen, job), export_job(chosen, job, exporter) if exporter else None]
     for service in filter(None, services):
-        lines.append(f"Would install {service.unit}.service: {' '.join(service.command)}")
+        lines.append(f"Would install {service.unit}.service: {shlex.join(service.command)}")
     return "\n".join(lines)
 
 
