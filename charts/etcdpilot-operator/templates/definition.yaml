@@ -967,7 +967,7 @@ spec:
                 type: object
                 properties:
                   from:
-                    description: latest, volumes, empty, a backup's name, --revision N, --at TIME, or MEMBER:pvc/CLAIM.
+                    description: latest, volumes, empty, a backup's name, --revision N, or MEMBER:pvc/CLAIM.
                     type: string
                   secret:
                     description: Secret with the backup's `key`.

@@ -54,6 +54,7 @@ ALLOWED = keys(
     consumers=keys("program name etcd-user secret workloads"),
 )
 START_NAME = r"([a-z0-9][\w.-]*:pvc/|\w[\w.-]*/)?\w[\w.-]*"  # a backup or a claim, never a path
+START_MOMENT = r"--revision [1-9][0-9]{0,18}|--at latest"  # as `restore` offers them
 HEAD = "# Made from {}. Changes of this file are lost.\n"
 
 
@@ -128,7 +129,8 @@ def other_problems(spec: Mapping[str, Any]) -> Iterator[tuple[Path, str]]:
     if section(spec, "hosts").get("kind", "kubernetes") != "kubernetes":
         yield ("hosts", "kind"), "can only be kubernetes; remove it"
     for key, value in section(spec, "start").items():
-        if not isinstance(value, str) or not re.fullmatch(START_NAME, value):
+        forms = f"{START_NAME}|{START_MOMENT}" if key == "from" else START_NAME
+        if not isinstance(value, str) or not re.fullmatch(forms, value):
             yield ("start", key), "must be one name"
     if spec.get("backup") is not None:
         yield from store_problems(section(spec, "backup"), ("backup",))

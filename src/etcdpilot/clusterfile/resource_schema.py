@@ -29,7 +29,7 @@ DESCRIPTIONS: dict[Path, str] = {  # where those of the cluster file do not appl
     ("backup", "stream"): "Record every change. `stream: true` is enough.",
 }
 START = {
-    "from": "latest, volumes, empty, a backup's name, --revision N, --at TIME, or MEMBER:pvc/CLAIM.",
+    "from": "latest, volumes, empty, a backup's name, --revision N, or MEMBER:pvc/CLAIM.",
     "secret": "Secret with the backup's `key`.",
 }
 

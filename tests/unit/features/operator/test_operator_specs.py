@@ -139,7 +139,15 @@ def test_every_allowed_key_exists_and_none_is_a_path_or_a_command():
     assert [path for path, check in checks if check in dangerous] == []
 
 
-@pytest.mark.parametrize("source", ["../old.db", "/old.db", "latest --lost etcd-0", 3])
+@pytest.mark.parametrize("source", ["--revision 31", "--at latest"])
+def test_a_first_start_can_name_the_recorded_moment_that_its_advice_offers(source):
+    with_start = file_text({"spec": PLAIN | {"start": {"from": source}}}, NAME, "")
+    assert with_start == file_text({"spec": PLAIN}, NAME, "")
+
+
+@pytest.mark.parametrize(
+    "source", ["../old.db", "/old.db", "latest --lost etcd-0", "--revision 3 --ignore-hash", 3]
+)
 def test_a_first_start_names_one_backup_and_never_a_path(source):
     with pytest.raises(SpecError) as raised:
         file_text({"spec": PLAIN | {"start": {"from": source}}}, NAME, "")
