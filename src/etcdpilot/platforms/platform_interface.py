@@ -101,8 +101,12 @@ class Platform(ABC):
         """Those of the running member that etcdpilot is responsible for."""
         return options_in_force(host)
 
+    def file_of_the_user(self, member: MemberSpec) -> str:
+        """Return the path of its environment file if that is not ours, or empty."""
+        return ""
+
     def options_of_the_user(self, member: MemberSpec, host: HostObservation) -> dict[str, str]:
-        """Return the options that its next start reads from a file that is not ours."""
+        """Return the options that its next start reads from that file."""
         return {}
 
     def has_reached_etcd(self, host: HostObservation) -> bool:

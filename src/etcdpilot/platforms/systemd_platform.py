@@ -108,8 +108,11 @@ class SystemdServices(SystemdHosts):
         own = {*wanted, *flag_options(host.process.arguments)}
         return {option: value for option, value in running.items() if option in own}
 
+    def file_of_the_user(self, member: MemberSpec) -> str:
+        return member.service.users_env_file
+
     def options_of_the_user(self, member: MemberSpec, host: HostObservation) -> dict[str, str]:
-        theirs = host.file(member.service.users_env_file)
+        theirs = host.file(self.file_of_the_user(member))
         return environment_options(file_variables(theirs.text)) if theirs else {}
 
     def outdated_binary(self, host: HostObservation) -> str:

@@ -85,7 +85,10 @@ def test_the_spec_or_one_command_brings_back_all_writes_and_the_cas(namespace, t
         words = of_restored_cluster.split()
         question = namespace.laptop.run(*words, "--yes-i-mean", "demo", code=3).stderr
         of_recording, _ = re.findall("etcdpilot (restore .*)", question)
-        namespace.laptop.run(*of_recording.split(), "--yes-i-mean", "demo", timeout=600)
+        words = of_recording.split()
+        question = namespace.laptop.run(*words, "--yes-i-mean", "demo", code=3).stderr
+        without_first_store, _ = re.findall("etcdpilot (restore .*)", question)
+        namespace.laptop.run(*without_first_store.split(), "--yes-i-mean", "demo", timeout=600)
         wait_until_restored(demo)
         assert keys_of(demo) == keys
         record(demo, "red")

@@ -8,7 +8,6 @@ from etcdpilot.model.etcd.space import MIB, QUOTA_OPTION, is_full, quota_in
 from etcdpilot.model.plans.plans import PlanningInput, Refusal
 from etcdpilot.model.reports.database_room import quota_edits, roomy_quota
 from etcdpilot.model.sentences import listed
-from etcdpilot.model.spec.cluster_spec import MemberSpec
 from etcdpilot.model.steps.step_facts import DataEffect, Trait
 from etcdpilot.model.steps.steps import Step
 from etcdpilot.model.units import size
@@ -39,7 +38,7 @@ def lower_quota_refusals(inputs: PlanningInput, steps: Sequence[Step]) -> Iterat
         return
     edits: Iterable[SpecEdit | str] = quota_edits(needed, wanted)
     if any(QUOTA_OPTION in options for options in own_options.values()):
-        edits = [edit_for(wanted.member(name), needed) for name in tight]
+        edits = [edit_for(inputs, name, needed) for name in tight]
     yield Refusal(
         f"The database does not fit into the new quota of {listed(tuple(tight))}.",
         f"It has {size(needed)}, and the quota would be {size(min(tight.values()))}. "
@@ -78,10 +77,10 @@ def quota_of(options: Mapping[str, str]) -> int:
     return 0 if options.get(QUOTA_OPTION, "").startswith("-") else quota_in(options)
 
 
-def edit_for(member: MemberSpec, needed: int) -> SpecEdit | str:
+def edit_for(inputs: PlanningInput, name: str, needed: int) -> SpecEdit | str:
     """Raise the quota of one member. etcd refuses an option that is a variable and a flag too."""
-    mebibytes = roomy_quota(needed)
-    if member.quota or not member.service.users_env_file:
-        return SpecEdit(f"options.{QUOTA_OPTION}", f"{mebibytes}MiB", member.name, is_guess=True)
-    line = f"{variable(QUOTA_OPTION)}={mebibytes * MIB}"
-    return f"On {member.host}, set {line} in {member.service.users_env_file}."
+    member, mebibytes = inputs.wanted.member(name), roomy_quota(needed)
+    file = platform_of(inputs.wanted).file_of_the_user(member)
+    if member.quota or not file:
+        return SpecEdit(f"options.{QUOTA_OPTION}", f"{mebibytes}MiB", name, is_guess=True)
+    return f"On {member.host}, set {variable(QUOTA_OPTION)}={mebibytes * MIB} in {file}."

@@ -13,7 +13,7 @@ from pydantic import BaseModel
 
 from etcdpilot.clusterfile import fields
 from etcdpilot.clusterfile.load import load
-from etcdpilot.clusterfile.resource import ALLOWED, file_text
+from etcdpilot.clusterfile.resource import ALLOWED, file_text, other_problems
 from etcdpilot.clusterfile.schema import ClusterFile
 from etcdpilot.features.operator.requests import read_request
 from etcdpilot.features.operator.workers import inherited
@@ -141,8 +141,7 @@ def test_every_allowed_key_exists_and_none_is_a_path_or_a_command():
 
 @pytest.mark.parametrize("source", ["--revision 31", "--at latest"])
 def test_a_first_start_can_name_the_recorded_moment_that_its_advice_offers(source):
-    with_start = file_text({"spec": PLAIN | {"start": {"from": source}}}, NAME, "")
-    assert with_start == file_text({"spec": PLAIN}, NAME, "")
+    assert list(other_problems(PLAIN | {"start": {"from": source}})) == []
 
 
 @pytest.mark.parametrize(
