@@ -38,7 +38,12 @@ def test_the_next_step_after_an_adoption_brings_the_quorum_back(begin, state, ho
     assert " ".join(words).startswith(command)
     assert user.type_literally(words).code in (0, 1), user.transcript[-1]
     assert user.world.leader
-    settle(user, hosts_return=hosts_return)
+    if hosts_return or state != "the CA key and the quorum lost":
+        settle(user, hosts_return=hosts_return)
+        return
+    # The CA is valid, and only a person can have it sign the certificates for a new host.
+    result = user.type(f"repair --yes --new-host {user.spare_hosts()[0]}")
+    assert (result.code, result.error["code"]) == (1, "REF-025"), result.text
 
 
 def test_members_with_certificates_get_no_new_ca_if_its_key_is_not_named(begin):

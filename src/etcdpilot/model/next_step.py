@@ -259,6 +259,7 @@ class ManualTask:
     cause: Finding
     remedy: Remedy
     facts: dict[str, object] = field(default_factory=dict, compare=False)  # of the obstacle
+    refusal_code: str = field(default="", compare=False)  # if the obstacle is a refusal
 
 
 @dataclass(frozen=True, slots=True)

@@ -325,7 +325,7 @@ class RepairLoop:
                 **task.facts
             )
         error = LeftUnhealthy(what, remedy=task.remedy).with_facts(**task.facts)
-        error.promise = cause.facts.promise
+        error.promise = cause.facts.promise or task.refusal_code
         return error
 
     def attempt(self, repair: Repair, platform: RepairPlatform) -> None:

@@ -308,4 +308,5 @@ def task_for(cause: Finding, error: EtcdpilotError) -> ManualTask:
     """Turn the error that has stopped a repair into a task for a person, with its advice."""
     # The other way out of a changed signer is a rotation, which needs a healthy cluster.
     advice = SET_SIGNER_BACK if isinstance(error, SignerChanged) else error.advice
-    return ManualTask(cause, Remedy(error.what, error.why, advice), dict(error.facts))
+    code = error.code if isinstance(error, Refused) else ""
+    return ManualTask(cause, Remedy(error.what, error.why, advice), dict(error.facts), code)
